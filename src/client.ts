@@ -1,6 +1,7 @@
 /**
- * A coordinator for a cluster that runs elsewhere. Start with {@link connect}. Loads no native
- * module and no server code. The requests of the etcd API are in `raftkv/etcd`.
+ * Provides the coordination API for a cluster that runs in other processes. Start with
+ * {@link connect}. This module loads no native module and no server code. To send requests of the
+ * etcd API directly, use `raftkv/etcd`.
  *
  * @module raftkv/client
  */

@@ -25,7 +25,10 @@ export {
 } from './rpc/generated/etcdserverpb.js';
 export { ElectionService } from './rpc/generated/v3electionpb.js';
 export { LockService } from './rpc/generated/v3lockpb.js';
-/** The messages of etcd's services. `Input<T>` of a request makes its fields optional. */
+/**
+ * The messages of etcd's services. For a request type `T`, `Input<T>` is the same type with all
+ * fields optional.
+ */
 export type * as etcdserverpb from './rpc/generated/etcdserverpb.js';
 /** The messages for keys and their changes. */
 export type * as mvccpb from './rpc/generated/mvccpb.js';

@@ -1,6 +1,6 @@
 /**
- * Makes an application a member of a cluster, so that the application's processes can coordinate
- * with each other. Start with {@link startNode}.
+ * Runs a cluster member inside each process of an application, so that these processes can
+ * coordinate with each other. Start with {@link startNode}.
  *
  * @module raftkv
  */

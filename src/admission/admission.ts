@@ -3,19 +3,22 @@ import { CallerTree, MEMBER, type Owner } from './callers.js';
 import { FairQueue } from './fair-queue.js';
 import type { Task, TurnScheduler } from './turn-scheduler.js';
 
-/** The total weight of the requests that can run at once in a lane. A small request weighs 1. */
+/**
+ * The maximum total weight of the requests that run concurrently in one lane (see `Lane`). A small
+ * request weighs 1.
+ */
 export const MAX_WEIGHT = 16_000;
 /** The maximum weight that may be queued ahead of a new request. */
 const MAX_BACKLOG = 32_000;
 
 /**
- * The kinds of requests, each with the total weight that can run at once. Each kind has its own
- * lane (see `Lane`), so a flood of puts or lists does not delay the requests that keep leases,
- * locks and the cluster alive.
+ * For each kind of request, the maximum total weight of the requests that run concurrently. Each
+ * kind has its own lane (see `Lane`), so a flood of puts or lists does not delay the requests that
+ * keep leases, locks and the cluster alive.
  */
 export const CAPACITIES = {
   writes: MAX_WEIGHT,
-  /** Revocations, releases of locks, compactions and administration. */
+  /** The lane for lease revocations, lock releases, compactions and administrative requests. */
   urgentWrites: MAX_WEIGHT / 8,
   renewals: MAX_WEIGHT,
   /** Linearizable reads. A read occupies this lane only until the leader is confirmed. */
@@ -26,11 +29,17 @@ export const CAPACITIES = {
   longLists: 3,
 } as const;
 
-/** How long running requests may delay each other before further ones wait in the queue. */
+/**
+ * The target for the latency that load adds to a request. If the added latency exceeds this target,
+ * new requests wait in the queue.
+ */
 const TARGET_DELAY_MS = 500;
 /** The window of a lane, which limits the weight in flight, does not shrink below this value. */
 const MIN_WINDOW = 64;
-/** A connection with no other request in a lane may exceed the lane's limits by this factor. */
+/**
+ * A request may exceed a lane's limits by this factor if its connection has no other request in
+ * that lane.
+ */
 const RESERVE_FACTOR = 4 / 3;
 /**
  * For this long after a refusal, the member sheds load: it may also refuse requests that could
@@ -39,8 +48,8 @@ const RESERVE_FACTOR = 4 / 3;
 const SHEDDING_MS = 1_000;
 /**
  * While the member sheds load, it refuses a request from a flooding connection if the request has
- * waited this long to be read. Requests from other connections may wait until half of their time
- * has passed.
+ * waited this long to be read. A request from any other connection may wait for half of its own
+ * timeout or of the member's request timeout, whichever is shorter.
  */
 const MAX_UNREAD_MS = 300;
 /** How long `shedCaller` keeps reporting a refusal. */
@@ -55,14 +64,20 @@ export interface AdmittedCall {
   readonly remainingMs?: number;
 }
 
-/** Must be called once when a request has ended. `isDone` is false if it has failed. */
+/**
+ * A callback that must be called once, when the request has ended. `isDone` is true if the request
+ * succeeded and false if it failed.
+ */
 export type Leave = (isDone: boolean) => void;
 
 export interface AdmissionOptions {
   readonly clock: Clock;
   readonly scheduler: TurnScheduler;
   readonly requestTimeoutMs: number;
-  /** The errors for a request that is refused, and for one whose deadline passes in the queue. */
+  /**
+   * A refused request fails with `refusal`. A request whose deadline passes while it is queued
+   * fails with `timeout`.
+   */
   readonly refusal: Error;
   readonly timeout: Error;
 }
@@ -80,8 +95,9 @@ export class Admission {
   constructor(readonly options: AdmissionOptions) {}
 
   /**
-   * The caller of the latest refused request, if the refusal is recent. This points to the source
-   * of the overload, because refusals hit the callers with a long backlog.
+   * The caller whose request was refused most recently, or null if there was no recent refusal.
+   * This caller is probably the source of the overload, because refusals mostly affect callers that
+   * have a long backlog.
    */
   get shedCaller(): Owner | null {
     return this.options.clock.now() - this.#refusedAt < REPORT_MS ? this.#refusedOwner : null;
@@ -135,23 +151,23 @@ interface Waiter {
 /**
  * Admission control for one kind of request.
  *
- * All requests start at once until one takes too long. From then on, a window limits the weight in
- * flight to what the cluster finishes within the target delay. The remaining requests wait in a
- * queue in which callers take turns. A request is refused when its turn comes too late for its
- * deadline. While requests are being refused, each new request from a caller with a long backlog
- * displaces that caller's oldest one.
+ * Requests start immediately until one of them takes too long. From then on, a window limits the
+ * weight in flight to what the cluster finishes within the target delay. The remaining requests
+ * wait in a queue in which callers take turns. A request is refused when its turn comes too late
+ * for its deadline. While requests are being refused, each new request from a caller with a long
+ * backlog displaces that caller's oldest queued request.
  *
- * The window is measured as in TCP: the latency of one request at a time (the probe) is timed, and
- * a completed request acknowledges all requests that started before it. So a lost request does not
- * occupy the window.
+ * The window is managed as in TCP. The lane measures the latency of one request at a time, called
+ * the probe. A completed request acknowledges all requests that started before it, so a request
+ * that never completes does not keep occupying the window.
  */
 class Lane {
   /** The weight of the requests that have started and not ended. */
   readonly running = new CallerTree();
   #refusedAt = -Infinity;
   /**
-   * The queue holds only the ids of `#waiters`, so that an expired request can be freed while its
-   * id is still queued.
+   * The queue holds only ids, which are the keys of `#waiters`. This allows an expired request to
+   * be freed while its id is still queued.
    */
   readonly #queue = new FairQueue<number>();
   readonly #waiters = new Map<number, Waiter>();
@@ -168,7 +184,7 @@ class Lane {
   /** The limit for the weight in flight. Infinity while the lane is not congested. */
   #window = Infinity;
   #probe: { position: number; inFlight: number; startedAt: number } | null = null;
-  /** The latency without load, and a moving average of the latency. */
+  /** `#baseMs` is the latency without load. `#averageMs` is a moving average of the latency. */
   #baseMs: number | null = null;
   #averageMs = 0;
 
@@ -202,9 +218,9 @@ class Lane {
     const leftMs = this.#timeLeft(call);
     const deadline = now + leftMs;
     const backlog = this.#queue.turnsBefore(owner.path) * this.#meanWeight;
-    // If the caller's backlog is too long, refuse either this request or the caller's oldest one,
-    // whichever has less time left. That is usually the oldest, so the caller's new requests
-    // succeed as soon as a flood ends.
+    // If the caller's backlog is too long, refuse either this request or the caller's oldest queued
+    // request, whichever has less time left. The oldest request usually has less, so the caller's
+    // new requests succeed as soon as a flood ends.
     const oldestId = backlog > this.#maxBacklog(leftMs, now) ? this.#queue.oldest(owner.path) : 0;
     if (deadline < (this.#waiters.get(oldestId)?.deadline ?? -Infinity)) {
       return fail(this.#refuse(owner, now));
@@ -236,9 +252,9 @@ class Lane {
   }
 
   /**
-   * Returns how long a request may wait: until its own deadline, but at most for the member's
-   * request timeout, which exists to make a client try another member. That timeout does not apply
-   * to a range read that has a deadline of its own.
+   * Returns how long a request may wait. It may wait until its own deadline, but no longer than the
+   * member's request timeout. The purpose of that timeout is to make the client try another member.
+   * The timeout does not apply to a range read that has a deadline of its own.
    */
   #timeLeft({ remainingMs = Infinity }: AdmittedCall): number {
     const { lanes, options } = this.admission;
@@ -255,7 +271,9 @@ class Lane {
     return TARGET_DELAY_MS + (this.#baseMs ?? 0);
   }
 
-  /** The time that a request needs after its start, with a margin. */
+  /**
+   * The estimated time that a request needs to finish once it has started, plus a safety margin.
+   */
   get #neededMs(): number {
     return 1.5 * this.#averageMs;
   }
@@ -303,8 +321,8 @@ class Lane {
   }
 
   /**
-   * Acknowledges the requests that started up to `position`. If the probe is among them, adjusts
-   * the window to the probe's latency.
+   * Acknowledges the requests that started up to `position`. If the probe is among them, the window
+   * is adjusted according to the probe's latency.
    */
   #acknowledge(position: number): void {
     this.#acknowledged = Math.max(this.#acknowledged, position);
@@ -313,7 +331,8 @@ class Lane {
     this.#probe = null;
     const now = this.admission.options.clock.now();
     const latencyMs = now - probe.startedAt;
-    // With the smallest window, the latency comes from the network or the disks, not from the load.
+    // When the window is at its minimum, the latency is caused by the network or the disks rather
+    // than by load.
     const isUnloaded = this.#window === MIN_WINDOW && probe.inFlight <= MIN_WINDOW;
     this.#baseMs = Math.min(latencyMs, isUnloaded ? this.#targetMs : (this.#baseMs ?? Infinity));
     const targetMs = this.#targetMs;
@@ -335,14 +354,14 @@ class Lane {
     return false;
   };
 
-  /** Returns undefined if the request has expired. */
+  /** Removes and returns the waiter with this id. Returns undefined if it has already expired. */
   #take(id: number): Waiter | undefined {
     const waiter = this.#waiters.get(id);
     this.#waiters.delete(id);
     return waiter;
   }
 
-  /** Starts or refuses the request whose turn it is. Returns false if none waits. */
+  /** Starts or refuses the request whose turn it is. Returns false if no request is waiting. */
   #startNext(now: number): boolean {
     for (let id = this.#queue.shift(); id !== undefined; id = this.#queue.shift()) {
       const waiter = this.#take(id);

@@ -5,17 +5,17 @@ import { type ConnectionMemory, SMALL_RESPONSE_BYTES } from './memory-budget.js'
 /** What CallMemory needs from the call's connection. */
 export interface ChargedConnection {
   readonly memory: ConnectionMemory;
-  /** Whether a read with a reply of this size may begin or continue. */
+  /** Whether a read request may begin or continue, given that its reply has this size. */
   hasRoom(bytes: number): boolean;
   onAuthenticated(user: string): void;
 }
 
-/** The `CallBudget` of a client's call, whatever its protocol. */
+/** Implements `CallBudget` for one client call. All protocols use this class. */
 export class CallMemory {
   #chargedBytes = 0;
   /** The part of `#chargedBytes` that `hold` has charged. */
   #heldBytes = 0;
-  /** The size of the reply for which the handler has asked for room. */
+  /** The reply size that the handler last passed to `hasRoom`. */
   #wantedBytes = 0;
   #isOver = false;
   #stopWaiting: (() => void) | null = null;
@@ -35,7 +35,7 @@ export class CallMemory {
     return this.connection.memory.mayGrow;
   }
 
-  /** Whether the handler has asked for room for a large response before building it. */
+  /** Whether the handler called `hasRoom` for a large response before it built the response. */
   get hadRoom(): boolean {
     return this.#wantedBytes > SMALL_RESPONSE_BYTES;
   }
@@ -55,8 +55,8 @@ export class CallMemory {
   }
 
   /**
-   * Sets the memory that is charged for the request. If that exceeds the memory budget, the call
-   * may be rejected.
+   * Sets the number of bytes that are charged for the request. If the charge exceeds the memory
+   * budget, the call may be rejected.
    */
   hold(bytes: number): void {
     const more = bytes - this.#heldBytes;
@@ -86,9 +86,7 @@ export class CallMemory {
     return revocable.call;
   }
 
-  /**
-   * Stops everything that the handler is waiting for, and ignores any charges that it makes later.
-   */
+  /** Cancels the handler's pending waits. Any charges that the handler makes later are ignored. */
   end(): void {
     this.#isOver = true;
     this.#stopWaiting?.();

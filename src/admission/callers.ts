@@ -6,7 +6,10 @@ export class Owner {
    */
   readonly path: readonly unknown[];
 
-  /** @param user null until the client has authenticated, and empty if it does not need to */
+  /**
+   * @param user the user name. It is null until the client has authenticated, and the empty string
+   *   if the client does not need to authenticate
+   */
   constructor(
     readonly user: string | null,
     readonly host: string,
@@ -50,7 +53,7 @@ export class CallerTree {
     return part;
   }
 
-  /** @param amount negative to subtract it */
+  /** Adds `amount` to this node and its ancestors. The amount may be negative. */
   add(amount: number): void {
     this.amount += amount;
     this.whole?.add(amount);
@@ -63,8 +66,8 @@ export class CallerTree {
   }
 
   /**
-   * Removes this node, whose amount must be 0. Also removes its host and user if they have no other
-   * connections.
+   * Removes this node, whose amount must be 0. Also removes the nodes of its host and its user if
+   * they have no other connections.
    */
   remove(): void {
     this.whole?.parts.delete(this.name);
@@ -79,7 +82,10 @@ export class CallerTree {
     return largest;
   }
 
-  /** The largest connection of the largest host of the largest user. */
+  /**
+   * Picks the user with the largest amount, then that user's largest host, and returns that host's
+   * largest connection.
+   */
   largest(isSpared?: (part: this) => boolean): this | undefined {
     const part = this.largestPart(isSpared);
     return part?.parts.size ? part.largest(isSpared) : part;

@@ -5,21 +5,24 @@ import { remoteIp } from '../net/peer-address.js';
 import { CallerTree } from './callers.js';
 import type { ConnectionMemory } from './memory-budget.js';
 
-/** The time that a well-behaved client may take for its first bytes, handshakes and login. */
+/**
+ * The time that a well-behaved client may need to send its first bytes, complete the handshakes and
+ * log in.
+ */
 const GRACE_MS = 2_000;
 /**
  * This fraction of the connection slots is reserved for new connections, whose user is not known
  * yet.
  */
 const ENTRANCE_PART = 1 / 16;
-/** The number of connections that one search for an idle connection compares. */
+/** The maximum number of connections that are examined in each search for an idle connection. */
 const SAMPLE_SIZE = 64;
 
-/** A connection that a server has taken over. */
+/** An accepted connection that has been handed to a server (see `handOver`). */
 export interface ServedConnection {
   readonly memory: ConnectionMemory;
   /**
-   * The monotonic time (ms) since which the connection has been idle. Infinity while it has a call.
+   * The monotonic time (ms) at which the connection became idle, or Infinity while a call is open.
    */
   readonly idleSince: number;
   /** Closes the connection at once. Its client reconnects before its next call. */
@@ -37,7 +40,10 @@ interface Place {
 
 /** A group of connections: those of all users, of one user, or of one host. */
 class Group extends CallerTree {
-  /** The connections of this group, oldest first unless `longestIdle` has rotated them. */
+  /**
+   * The connections of this group. They are ordered oldest first, except that `longestIdle` moves
+   * the ones that it examines to the end.
+   */
   readonly places = new Set<Place>();
 
   get first(): Place | undefined {
@@ -45,8 +51,9 @@ class Group extends CallerTree {
   }
 
   /**
-   * Returns the longest idle connection in a sample, and rotates the set so that the next sample
-   * differs. If one host has most of the connections, only that host is sampled.
+   * Examines a sample of the connections, and returns the one that has been idle the longest. The
+   * sampled connections move to the end of the set, so that the next sample is different. If one
+   * host has most of the connections, only that host is sampled.
    */
   longestIdle(except?: Place): Place | undefined {
     const host = this.largestPart();
@@ -72,11 +79,11 @@ class Group extends CallerTree {
  * the user with the most connections.
  *
  * If the slots for authenticated connections are full when the new connection authenticates, one
- * connection must be closed. It is taken from the user with the most connections if that user has
- * more than twice as many as the new connection's user, and otherwise from the new connection's own
- * user. An idle connection is preferred. If there is none, a busy connection is closed, but only if
- * its user or host has more than twice as many connections as the new connection's user or host.
- * Otherwise the new connection itself is closed.
+ * connection must be closed. Normally it is one of the connections of the user who is logging in.
+ * But if any other user has more than twice as many connections, the user with the most connections
+ * loses one instead. An idle connection is preferred. If there is none, a busy connection is
+ * closed, but only if its user or host has more than twice as many connections as the new
+ * connection's user or host. Otherwise the new connection itself is closed.
  */
 export class ConnectionBudget {
   open = 0;
@@ -126,8 +133,8 @@ export class ConnectionBudget {
 
   /**
    * Chooses a connection to close. Connections that have just arrived are the last choice, so that
-   * clients that connect at the same time do not replace each other. This protection ends when such
-   * connections take half of all slots.
+   * clients that connect at the same time do not replace each other. This protection ends when
+   * unauthenticated connections occupy more than half of all slots.
    */
   #unused(): Place | undefined {
     const oldest = this.#unauthenticated.first;

@@ -2,23 +2,24 @@ import { Fifo } from '../lib/fifo.js';
 import { CallerTree } from './callers.js';
 
 /**
- * The maximum number of rounds that a group must skip to pay for one expensive item. It is limited
- * because an item can look expensive merely because the process was paused.
+ * The maximum number of rounds that a group must skip to pay for one expensive item. The number is
+ * limited because an item can look expensive merely because the process was paused.
  */
 const MAX_ROUNDS = 50;
 /**
- * Turns of unauthenticated clients cost more. Otherwise any user could get a second full share by
- * also connecting without credentials.
+ * The cost of an item is multiplied by this factor if its client is unauthenticated. Otherwise any
+ * user could get a second full share by also connecting without credentials.
  */
 const UNAUTHENTICATED_COST = 4;
 
 /**
  * A queue in which groups take turns, and the subgroups of each group take turns in the same way
- * (deficit round robin). New groups alternate with those that have had a turn. So a client that
- * asks for little does not wait for a full round of busy clients, and no client starves. Items with
- * the same path keep their order.
+ * (deficit round robin). Turns alternate between new groups and groups that have already had a
+ * turn. So a client that asks for little does not wait for a full round of busy clients, and no
+ * client starves. Items with the same path keep their order.
  *
- * Invariant: each group is in one of `#current`, `#new`, `#old`. Only `#current` may be empty.
+ * Invariant: each group is either `#current` or is listed in `#new` or `#old`. Only the `#current`
+ * group may have no items.
  */
 export class FairQueue<T> extends CallerTree {
   readonly #items = new Fifo<T>();
@@ -26,12 +27,18 @@ export class FairQueue<T> extends CallerTree {
   readonly #old = new Fifo<this>();
   #current: this | undefined;
   #isNewNext = true;
-  /** The turns that this group has used in advance. */
+  /**
+   * The cost, in turns, that has been charged to this group and not yet paid off. Each round pays
+   * off one turn.
+   */
   #usedTurns = 0;
 
   /**
-   * @param path the groups of the item, such as `Owner.path`. All paths have the same length
-   * @param isNew false if the item has waited here before, so that its groups do not count as new
+   * Adds an item to the queue.
+   *
+   * @param path the groups that the item belongs to, outermost first, such as `Owner.path`. All
+   *   paths must have the same length
+   * @param isNew pass false when an item is queued again, so that its groups are not treated as new
    */
   push(path: readonly unknown[], item: T, isNew = true, level = 0): void {
     this.amount++;
@@ -66,7 +73,9 @@ export class FairQueue<T> extends CallerTree {
     group.#items.shift();
   }
 
-  /** Estimates how many items would be shifted before a new one with this path. */
+  /**
+   * Estimates how many items `shift` would return before an item that is pushed now with this path.
+   */
   turnsBefore(path: readonly unknown[], level = 0): number {
     if (level === path.length) return this.amount;
     const own = this.parts.get(path[level])?.turnsBefore(path, level + 1) ?? 0;

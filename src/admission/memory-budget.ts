@@ -11,19 +11,22 @@ const MIB = 1024 * 1024;
 export const MAX_BUDGET_BYTES = 512 * MIB;
 /** Responses up to this size do not wait for the responses of other clients. */
 export const SMALL_RESPONSE_BYTES = 64 * 1024;
-/** The memory overhead of an open call and of an open stream, without headers and messages. */
+/**
+ * The fixed memory cost of an open call (`CALL_BYTES`) and of an open stream (`STREAM_BYTES`).
+ * Headers and messages are not included.
+ */
 export const CALL_BYTES = 2048;
 export const STREAM_BYTES = 4096;
 
 /**
- * While more than this fraction of the budget is in use, the clients that hold the most get no more
- * watches.
+ * While more than this fraction of the budget is in use, the clients that hold the most memory
+ * cannot create new watches.
  */
 const MAX_GROWTH_PART = 1 / 2;
 const SMALL_CONNECTION_PART = 1 / 256;
 /**
- * The fraction that unauthenticated clients may keep when the budget is full, so that they can log
- * in.
+ * The fraction of the budget that unauthenticated clients may keep even when the budget is full, so
+ * that they can still log in.
  */
 const LOGIN_PART = 1 / 64;
 /**
@@ -32,11 +35,14 @@ const LOGIN_PART = 1 / 64;
  */
 const MAX_CONNECTION_PART = 5 / 8;
 /**
- * A client whose unread data exceed this fraction of the budget gets no more replies or events for
- * now.
+ * While the data that a client has not read yet exceeds this fraction of the budget, the member
+ * sends that client no further replies or events.
  */
 const UNREAD_PART = 1 / 16;
-/** The fraction of the budget that one connection may fill with input that waits to be read. */
+/**
+ * The fraction of the budget that one connection may fill with input that the member has received
+ * but not yet processed.
+ */
 const READ_AHEAD_PART = 1 / 32;
 
 /**
@@ -45,19 +51,23 @@ const READ_AHEAD_PART = 1 / 32;
  */
 const READ_GRACE_MS = 3_000;
 /**
- * After the grace period, a client must read fast enough to consume its responses within this time.
+ * Once `READ_GRACE_MS` has passed, a client must read at a rate that would consume all its unread
+ * responses within this time.
  */
 const MAX_READ_MS = 30_000;
 /**
  * How long a client may go without reading while the budget is over its limit. The time is long
- * because socket buffers and HTTP/2 windows let the member see a slow client's progress only in
- * steps of megabytes.
+ * because the member sees a slow client's progress only in steps of several megabytes, due to
+ * socket buffers and HTTP/2 windows.
  */
 const MAX_READ_PAUSE_MS = 20_000;
-/** How often the clients are checked while responses wait, or the budget is over its limit. */
+/**
+ * The interval between checks for slow readers. The checks run while responses are waiting for room
+ * or the budget is over its limit.
+ */
 const CHECK_INTERVAL_MS = 100;
 
-/** A connection, as the budget sees it. */
+/** The properties and methods of a connection that the memory budget uses. */
 export interface Evictable {
   /** The address of the client, with its port. */
   readonly peerAddress: string;
@@ -93,35 +103,35 @@ interface Waiter {
  *
  * Everything that the member holds for a connection is charged to its `ConnectionMemory`: open
  * calls, requests, watches, unread responses. A charge always succeeds. If it takes the budget
- * beyond its limit, a connection is evicted before the charge returns: the largest connection of
- * the largest host of the largest user. Eviction rejects that connection's requests that were not
- * executed yet, or closes the connection if it has none. So a user gets no more memory by opening
- * more connections.
+ * beyond its limit, a connection is evicted before the charge returns. The budget picks the user
+ * who holds the most memory, then that user's largest host, then that host's largest connection.
+ * Eviction rejects the connection's requests that have not been executed yet, or closes the
+ * connection if it has no such requests. So a user gets no more memory by opening more connections.
  *
  * A quarter of the limit is reserved for large responses, which wait for room before they are
- * built. A single response may exceed this reserve. While responses wait, the user with the most
- * unread responses loses the connections that read too slowly. While the budget is beyond its
- * limit, any client that reads nothing can be evicted.
+ * built. A single response may exceed this reserve. While responses are waiting for room, the
+ * budget finds the user with the most unread bytes and closes that user's slow-reading connections.
+ * While the budget is beyond its limit, any client that reads nothing can be evicted.
  *
- * Unauthenticated clients share a quarter of the limit. Above that, one of them is evicted. They
- * are also evicted before any user, because otherwise a user could get more memory by connecting
- * without credentials.
+ * Unauthenticated clients share a quarter of the limit. If they hold more, one of them is evicted.
+ * They are also evicted before any authenticated client, because otherwise a user could get more
+ * memory by connecting without credentials.
  *
  * Invariant: the budget's totals are the sums over the open connections. When a charge returns, the
- * connections hold at most three quarters of the limit besides the reserve, and unauthenticated
- * connections hold at most one quarter. The exception is a charge made during an eviction, which
- * may return while these limits are still exceeded.
+ * connections hold at most three quarters of the limit, not counting the responses in the reserve,
+ * and unauthenticated connections hold at most one quarter. The exception is a charge made during
+ * an eviction, which may return while these limits are still exceeded.
  */
 export class MemoryBudget {
   readonly limitBytes: number;
   /**
-   * A quarter of the limit. This is the size of the reserve, and the limit for unauthenticated
-   * clients.
+   * A quarter of `limitBytes`. This is both the size of the reserve for large responses and the
+   * maximum that unauthenticated clients may hold together.
    */
   readonly quarterBytes: number;
   readonly scheduler: TurnScheduler;
   readonly workClass: WorkClass;
-  /** How often a client was evicted. */
+  /** The number of evictions so far. */
   evictions = 0;
   /** The `heldBytes` of all connections, by owner. */
   readonly held = new CallerTree();
@@ -133,13 +143,15 @@ export class MemoryBudget {
   #isEnforcing = false;
   #waiters = new FairQueue<Waiter>();
   /**
-   * The waiters for which the current search has found no room. Null if no search is in progress.
+   * The waiters that the current run of `#searchWaiters` has skipped because there was no room for
+   * them. Null if no search is in progress.
    */
   #passed: Waiter[] | null = null;
   #needsSearch = false;
   /**
-   * Whether the waiters that found no room go ahead of new waiters in the next search. It
-   * alternates, so that a new waiter can overtake a backlog and no waiter starves.
+   * Whether the waiters that found no room go ahead of new waiters in the next search. The flag is
+   * toggled each time a waiter runs, so that a new waiter can overtake a backlog and no waiter
+   * starves.
    */
   #isBacklogFirst = false;
   #stopChecking: (() => void) | null = null;
@@ -198,7 +210,7 @@ export class MemoryBudget {
     this.#connections.delete(owner.connectionId);
   }
 
-  /** Runs the waiters that have room, in a later turn. */
+  /** Schedules a task that runs the waiters for which there is now room. */
   wake(): void {
     if (!this.#hasWaiters) return;
     this.#needsSearch = true;
@@ -288,7 +300,8 @@ export class MemoryBudget {
       return;
     }
     this.wake();
-    // No client can read while this process is stalled, so that time does not count against them.
+    // No client can read while this process is stalled, so the duration of a stall is not counted
+    // against the clients.
     const stalledMs = Math.max(0, now - this.#checkedAt - 2 * CHECK_INTERVAL_MS);
     this.#checkedAt = now;
     if (this.hasReserve) return;
@@ -303,9 +316,9 @@ export class MemoryBudget {
   }
 
   /**
-   * Finds the user with the most unread bytes in `readers`, and evicts one of that user's
-   * connections in `slow`. Repeats this until `isEnough` returns true or there is no such
-   * connection.
+   * Finds the user whose connections in `readers` have the most unread bytes, and evicts one
+   * connection of that user that is also listed in `slow`. Repeats this until `isEnough` returns
+   * true or there is no such connection.
    */
   #evictReaders(
     slow: readonly ConnectionMemory[],
@@ -345,16 +358,16 @@ export class MemoryBudget {
  */
 export class ConnectionMemory {
   usage: CallerTree;
-  /** Unread responses that count against the reserve for large responses. */
+  /** The total size of the unread responses that count against the reserve for large responses. */
   reservedBytes = 0;
-  /** Clock reading (ms) from which the client counts as a slow reader. */
+  /** The clock reading (ms) after which the client is considered a slow reader. */
   readBy = 0;
-  /** Clock reading (ms) from which the client counts as having stopped reading. */
+  /** The clock reading (ms) after which the client is considered to have stopped reading. */
   resumeBy = 0;
   isClosed = false;
   /** Called when the connection has authenticated. The callback may evict the connection. */
   onUser: (() => void) | null = null;
-  /** All unread responses, reserved or not. */
+  /** The total size of all unread responses, whether or not they count against the reserve. */
   #unreadBytes = 0;
 
   constructor(
@@ -374,26 +387,30 @@ export class ConnectionMemory {
     return this.owner.user !== null;
   }
 
-  /** Runs work for this connection when it is its turn. */
+  /** Runs `task` through the scheduler, on behalf of this connection's owner. */
   run(task: Task): void {
     this.budget.scheduler.run(this.budget.workClass, this.owner, task);
   }
 
-  /** Like `run`, for a generator. */
+  /** Like `run`, but runs a generator step by step. Resolves when the generator has finished. */
   finish(steps: Iterator<void, void>): Promise<void> {
     return this.budget.scheduler.finish(this.budget.workClass, this.owner, steps);
   }
 
-  /** Charges `bytes`, or releases them if negative. A charge may evict this connection. */
+  /**
+   * Charges `bytes` to this connection. A negative value releases memory. A charge may evict this
+   * connection.
+   */
   add(bytes: number): void {
     this.#change(bytes, 0);
   }
 
   /**
-   * Called when a call of the connection has valid credentials. The connection belongs to its first
-   * user, even if a proxy sends the calls of other users over it.
+   * Called when a call on this connection presents valid credentials. The connection stays assigned
+   * to the first user who authenticates on it, even if a proxy sends the calls of other users over
+   * it.
    *
-   * @param user empty while authentication is disabled
+   * @param user the user name, or the empty string while authentication is disabled
    */
   authenticate(user: string): void {
     const { owner } = this;
@@ -408,9 +425,9 @@ export class ConnectionMemory {
   }
 
   /**
-   * Whether the connection may add something long-lived, such as a watch. Refusing it is better
-   * than evicting the connection later. A small connection is never refused, and neither is a
-   * client that holds less than half as much as another client.
+   * Whether the connection may add something long-lived, such as a watch. Refusing the watch now is
+   * better than evicting the connection later. A small connection is never refused, and neither is
+   * a client that holds less than half as much as another client.
    */
   get mayGrow(): boolean {
     const { held, limitBytes, unauthenticatedBytes } = this.budget;
@@ -423,7 +440,8 @@ export class ConnectionMemory {
   }
 
   /**
-   * Whether a request that has been charged may be executed. The limit leaves room for other
+   * Whether the connection may execute a request whose memory has already been charged. This is
+   * false if the connection holds so much of the budget that too little would be left for other
    * clients.
    */
   get mayExecute(): boolean {
@@ -440,7 +458,9 @@ export class ConnectionMemory {
     return held.amount - unauthenticatedBytes <= MAX_GROWTH_PART * limitBytes;
   }
 
-  /** Whether a client with this many unread bytes should get no more replies or events for now. */
+  /**
+   * Whether the member should pause replies and events to a client that has this many unread bytes.
+   */
   isSlow(unreadBytes: number): boolean {
     return unreadBytes > UNREAD_PART * this.budget.limitBytes;
   }
@@ -452,8 +472,8 @@ export class ConnectionMemory {
   }
 
   /**
-   * Calls `run` once `hasRoom` returns true, never synchronously. Checks again whenever a client
-   * has read something.
+   * Waits until `hasRoom` returns true, and then calls `run`. It never calls `run` synchronously.
+   * `hasRoom` is checked again whenever any client has read something.
    *
    * @returns a function that ends the wait
    */
@@ -465,10 +485,10 @@ export class ConnectionMemory {
 
   /**
    * Charges a response that the client has not read yet. A large response normally counts against
-   * the reserve. The response to a write cannot wait for room there, so if the reserve is full, it
-   * is charged like a request.
+   * the reserve. The response to a write cannot wait for room in the reserve. If the reserve is
+   * full, such a response is therefore added to `heldBytes`, as a request would be.
    *
-   * @param hadRoom `hasRoom` was true when the work on the response began
+   * @param hadRoom whether `hasRoom` returned true when the work on the response began
    */
   addUnread(bytes: number, hadRoom = false): void {
     const isReserved = bytes > SMALL_RESPONSE_BYTES && (hadRoom || this.budget.hasReserve);
@@ -477,7 +497,7 @@ export class ConnectionMemory {
     this.#change(isReserved ? 0 : bytes, isReserved ? bytes : 0);
   }
 
-  /** Releases responses that were sent or discarded. */
+  /** Releases the memory charged for responses that were sent or discarded. */
   removeUnread(bytes: number): void {
     const heldBytes = Math.min(bytes, this.#unreadBytes - this.reservedBytes);
     this.#unreadBytes -= bytes;
@@ -499,7 +519,7 @@ export class ConnectionMemory {
     this.resumeBy = Math.min(this.resumeBy + ms, now + MAX_READ_PAUSE_MS);
   }
 
-  /** Releases everything, and closes the connection. */
+  /** Releases all charges, and closes the connection. */
   evict(): void {
     this.close();
     this.connection.evict();
@@ -511,7 +531,7 @@ export class ConnectionMemory {
     this.budget.wake();
   }
 
-  /** Releases everything. May be called again. */
+  /** Releases all charges. It is safe to call this more than once. */
   close(): void {
     if (this.isClosed) return;
     this.releaseAll();

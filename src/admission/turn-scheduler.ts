@@ -3,13 +3,16 @@ import { asError } from '../lib/errors.js';
 import { type Owner } from './callers.js';
 import { FairQueue } from './fair-queue.js';
 
-/** How long tasks run before the event loop continues with timers, disks and sockets. */
+/**
+ * The length of a turn: how long tasks may run before the event loop gets to handle timers, disk
+ * I/O and sockets again.
+ */
 export const TURN_MS = 10;
-/** How long one owner's tasks run while other owners' tasks wait. */
+/** The length of a slice: how long one owner's tasks may run while other owners are waiting. */
 export const SLICE_MS = 2;
 /**
- * Only one in this many single-key reads is timed, because timing each would cost 3 % of their
- * throughput.
+ * The scheduler times only one out of this many single-key reads, because timing every read would
+ * reduce their throughput by 3 %.
  */
 export const GETS_PER_READING = 17;
 
@@ -18,9 +21,10 @@ export type WorkClass =
   'consensus' | 'apply' | 'admission' | 'watches' | 'gets' | 'reads' | 'input';
 
 /**
- * Does one step of limited size, or small steps until the slice is over. Must not throw.
+ * A task performs either one step of limited size, or a series of small steps until its time slice
+ * is over. It must not throw.
  *
- * @returns true if work remains. Then it is called again in a later turn
+ * @returns true if work remains, in which case the task is called again in a later turn
  */
 export type Task = () => boolean;
 
@@ -38,12 +42,12 @@ class Lane {
   #untimed = 0;
 
   /**
-   * @param tasksPerReading only one in this many immediately run tasks is timed, and the others are
-   *   assumed to take equally long
+   * @param tasksPerReading the sampling interval for tasks that run without being queued. The
+   *   scheduler times one task out of this many, and assumes that the others take equally long
    */
   constructor(readonly tasksPerReading = 1) {}
 
-  /** Whether the next task may run at once, without a reading of the clock. */
+  /** Whether the scheduler may run the next task immediately and skip reading the clock for it. */
   skipsReading(): boolean {
     if (this.queue.amount > 0 || this.isRunning) return false;
     this.#untimed = (this.#untimed + 1) % this.tasksPerReading;
@@ -52,15 +56,15 @@ class Lane {
 }
 
 /**
- * Divides the time of the event loop, so that no work for clients delays heartbeats, and no user
- * delays the others much. A turn has one deadline for all its tasks.
+ * Divides the time of the event loop, so that work for clients does not delay heartbeats and no
+ * user delays other users much. Tasks run in turns, and all tasks in a turn share one deadline.
  *
  * A task runs at once while the turn has time left and no task of its class waits. Waiting tasks
- * run in the next turn. The waiting classes share that turn equally, and each class runs at least
- * one task. Within a class, owners take turns.
+ * run in the next turn. The work classes that have waiting tasks share that turn equally, and each
+ * of them runs at least one task. Within a class, owners take turns.
  *
- * Invariant: tasks of one class never run inside each other. While a task waits, a turn is open,
- * which guarantees that the next turn is scheduled.
+ * Invariant: a task never runs nested inside another task of the same class. Whenever a task is
+ * waiting, a turn is open, and an open turn guarantees that the next turn has been scheduled.
  */
 export class TurnScheduler implements Slice {
   readonly #lanes: Readonly<Record<WorkClass, Lane>> = {
@@ -75,14 +79,14 @@ export class TurnScheduler implements Slice {
   readonly #inOrder = Object.values(this.#lanes);
   /**
    * The clock readings (ms) at which the turn and the slice end. `#turnEnd` is null while no turn
-   * is open, and `#sliceEnd` while no task runs.
+   * is open, and `#sliceEnd` is null while no task is running.
    */
   #turnEnd: number | null = null;
   #sliceEnd: number | null = null;
   /**
-   * The time that tasks have used while no turn was open. A turn opens only when this reaches one
-   * slice, because detecting the end of every turn would add a tenth to the CPU time of a single
-   * request.
+   * The time that tasks have used while no turn was open. The scheduler opens a turn only when this
+   * time reaches `SLICE_MS`. An open turn needs a callback to detect its end, and scheduling one
+   * for every request would add a tenth to the request's CPU time.
    */
   #spentMs = 0;
 
@@ -107,8 +111,8 @@ export class TurnScheduler implements Slice {
   }
 
   /**
-   * Runs `task` now if possible. Inside another task, it shares that task's slice. This is a hot
-   * path.
+   * Runs `task` now if possible. If this method is called from another task, `task` shares the
+   * slice of the calling task. This is a hot path.
    */
   run(workClass: WorkClass, owner: Owner, task: Task): void {
     const lane = this.#lanes[workClass];
@@ -148,7 +152,9 @@ export class TurnScheduler implements Slice {
     });
   }
 
-  /** @returns the deadline of the turn */
+  /**
+   * Opens a turn that ends at `end`, unless one is already open. Returns the open turn's deadline.
+   */
   #openTurn(end: number): number {
     if (this.#turnEnd === null) this.clock.defer(this.#nextTurn);
     return (this.#turnEnd ??= end);
@@ -166,9 +172,9 @@ export class TurnScheduler implements Slice {
   };
 
   /**
-   * Runs the queued tasks of a lane until `end`, but returns early when a task has work left. This
-   * keeps turns short during one large read, and puts its steps in different turns even on a
-   * simulated clock, which does not advance during a step.
+   * Runs the queued tasks of a lane until `end`, but returns early when a task has work left.
+   * Returning early keeps turns short during a large read. It also puts the steps of that read in
+   * different turns, even on a simulated clock, which does not advance during a step.
    */
   #runLane(lane: Lane, now: number, end: number): void {
     for (let next = lane.queue.shift(); next; next = now < end ? lane.queue.shift() : undefined) {

@@ -18,10 +18,10 @@ const unknown = withCode(Status.UNKNOWN);
 export const SERVER_STOPPED = unavailable(EtcdError.stopped);
 
 /*
- * The status for each error. It has etcd's code and exact text, because clients compare the text.
- * Clients conclude from INVALID_ARGUMENT, NOT_FOUND, FAILED_PRECONDITION, OUT_OF_RANGE,
- * PERMISSION_DENIED and UNAUTHENTICATED that a write was not executed, so a write with an unknown
- * outcome must never end with one of them.
+ * The gRPC status for each error. The code and the text are exactly those of etcd, because clients
+ * compare the text. Clients conclude from INVALID_ARGUMENT, NOT_FOUND, FAILED_PRECONDITION,
+ * OUT_OF_RANGE, PERMISSION_DENIED and UNAUTHENTICATED that a write was not executed, so a write
+ * with an unknown outcome must never end with one of these codes.
  */
 const STATUSES: Readonly<
   Record<
@@ -62,7 +62,7 @@ const STATUSES: Readonly<
   KV_INVALID_AUTH_MANAGEMENT: invalidArgument('etcdserver: invalid auth management'),
   KV_AUTH_NOT_ENABLED: failedPrecondition(EtcdError.authNotEnabled),
   KV_AUTH_FAILED: invalidArgument(EtcdError.authFailed),
-  // etcd defines no status for this error. This is what it actually sends.
+  // etcd defines no status for this error. In practice it sends the status below.
   KV_AUTH_NO_PASSWORD_USER: unknown(
     'auth: authentication failed, password was given for no password user',
   ),
@@ -130,8 +130,8 @@ export const LEADER_TRANSFER_TIMEOUT = unknown(
 );
 
 /**
- * Go's names of the gRPC codes, for metrics and for clients that search error messages for these
- * names.
+ * The names of the gRPC codes as Go spells them. They are used in metrics, and some clients search
+ * error messages for them.
  */
 export const CODE_NAMES: readonly string[] = Object.entries(Status)
   .sort(([, a], [, b]) => a - b)
@@ -142,7 +142,7 @@ function pascalCase(name: string): string {
   return words.join('').replace('Cancelled', 'Canceled');
 }
 
-/** Ends a call with a status that has no KvError or MemberError. */
+/** Thrown to end a call with a status for which no KvError or MemberError exists. */
 export class StatusError extends Error {
   constructor(readonly status: CallStatus) {
     super(status.message);

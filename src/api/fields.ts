@@ -1,7 +1,10 @@
 /* Reads decoded messages of any type, for the JSON gateway and the logs. */
 import type { EnumType, Field, Oneof } from '../rpc/message.js';
 
-/** Returns undefined for a missing message, and for a field of a oneof that is not set. */
+/**
+ * Returns the value of a field of `message`. Returns undefined if the field is an embedded message
+ * that is absent, or if it belongs to a oneof and is not the chosen field.
+ */
 export function readField(message: unknown, { property, oneof }: Field): unknown {
   const values = message as Readonly<Record<string, unknown>>;
   if (oneof === undefined) return values[property];

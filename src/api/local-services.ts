@@ -19,8 +19,8 @@ import { HAS_LEADER } from './interceptors/interceptors.js';
 
 /**
  * Gives in-process callers (embedded nodes, and the member's Lock and Election services) access to
- * the services without gRPC. They pass the same bytes to the same handlers as a network connection,
- * so limits and errors are the same.
+ * the services without gRPC. Their requests are encoded and handled like those that arrive over the
+ * network, so limits and errors are the same.
  */
 export class LocalServices {
   readonly limit: ReceiveLimit;
@@ -43,7 +43,7 @@ export class LocalServices {
 
   /**
    * Calls the handler in this turn of the event loop.
-   * @throws StatusError if the method does not exist, or the error of the handler
+   * @throws StatusError if the method does not exist. Errors from the handler also propagate.
    */
   unary(path: string, request: Buffer, call: LocalCall, reply: UnaryReply): void {
     const refusal = this.limit.refusalOf(request);
@@ -54,7 +54,7 @@ export class LocalServices {
     else findHandler(this.#unary, path)(request, call, reply);
   }
 
-  /** @throws StatusError if the method does not exist, or the error of the handler */
+  /** @throws StatusError if the method does not exist. Errors from the handler also propagate. */
   stream(path: string, stream: ServerStream, call: LocalCall): StreamListener {
     return findHandler(this.#streams, path)(stream, call);
   }
@@ -67,13 +67,13 @@ function findHandler<Handler>(handlers: ReadonlyMap<string, Handler>, path: stri
 }
 
 /**
- * An open call of LocalServices. The caller is responsible for cancelling it when the deadline
- * passes.
+ * A call in progress that was made through LocalServices. The caller is responsible for cancelling
+ * the call when its deadline passes.
  */
 export class LocalCall<Budget extends CallBudget = CallBudget> implements UnaryContext {
   readonly peerCommonName = null;
   readonly peerAddress = 'local';
-  /** The handler of a stream. */
+  /** For a streaming call, this is the listener that the method's handler returned. */
   listener: StreamListener | null = null;
   onDrain: (() => void) | null = null;
   unreadMs = 0;

@@ -29,7 +29,7 @@ import {
   type WatchServiceOptions,
 } from './services/watch.js';
 
-/** The gRPC services of one member for clients. */
+/** The gRPC services that a member offers to clients. */
 export interface ClientServices {
   readonly tables: readonly ServiceTable[];
   readonly health: ServingState;
@@ -39,31 +39,35 @@ export interface ClientServices {
 }
 
 export interface ClientServiceOptions {
-  /** Traces all calls. */
+  /** If set, tracing is enabled for all methods. */
   readonly tracing?: Tracing | undefined;
   /**
-   * The limit on conditions, and on operations per branch, of a transaction; etcd's default is 128.
+   * A transaction may have at most this many conditions, and at most this many operations in each
+   * branch. The default is 128, as in etcd.
    */
   readonly maxTxnOps?: number | undefined;
-  /** The largest request that may enter the log. */
+  /** The maximum size of a request that is written to the Raft log. */
   readonly maxRequestBytes?: number;
   /** The interval of progress notifications, for watches that request them. */
   readonly watchProgressIntervalMs?: number;
-  /** The cost of hashing a password, as etcd's `--bcrypt-cost`. */
+  /** The cost factor for hashing passwords. It corresponds to etcd's `--bcrypt-cost`. */
   readonly passwordCost?: number;
-  /** Unary calls that take longer are logged. By default, none are. */
+  /** Unary calls that take longer than this are logged. By default, slow calls are not logged. */
   readonly slowRequestMs?: number;
-  /** Simple tokens by default. */
+  /** The scheme for authentication tokens. The default is `SimpleTokens`. */
   readonly tokens?: TokenScheme;
   /**
-   * Whether the common name of a client's certificate authenticates calls without a token
-   * (`--client-cert-auth`).
+   * Whether a call that has no token is authenticated by the common name in the client's
+   * certificate (`--client-cert-auth`).
    */
   readonly usesCertificates?: boolean;
   readonly audit?: AuditOptions | undefined;
   readonly clock?: Clock;
   readonly random?: Random;
-  /** The current time, for the ids of new members and the revision after a restore. */
+  /**
+   * Returns the current time, which is used to compute the id of a new member and the revision that
+   * follows a restore.
+   */
   readonly unixSeconds?: () => number;
 }
 

@@ -1,12 +1,15 @@
 /*
- * The names of backups show which one has the newest data, so a listing is enough to choose one.
- * The time in a name is meant for human readers (docs/design/backups.md).
+ * The file names of backups show which backup has the newest data, so a restore can choose a backup
+ * without opening any file. The time in a name is meant for human readers (docs/design/backups.md).
  */
 import { groupBy } from '../lib/group-by.js';
 import { formatId, formatPaddedId } from '../lib/ids.js';
 import type { EtcdBackup } from './format/reader.js';
 
-/** The maximum number of other timelines in a name, because a file name has at most 255 bytes. */
+/**
+ * The maximum number of timelines that a backup's name lists as `after`. The limit is needed
+ * because a file name can have at most 255 bytes.
+ */
 const MAX_NAMED_TIMELINES = 4;
 
 /**
@@ -19,7 +22,7 @@ export const SAVED_BY_HAND = 'snapshot';
  * chosen freely does not carry this information.
  */
 export interface BackupName {
-  /** The member that wrote it, or `SAVED_BY_HAND`. */
+  /** The name of the member that wrote the backup, or `SAVED_BY_HAND`. */
   readonly member: string;
   /** When the backup started, in milliseconds since 1970. The name contains only whole seconds. */
   readonly time: number;
@@ -27,8 +30,8 @@ export interface BackupName {
   /** The timeline id, or the cluster id if the cluster has no timeline id. */
   readonly timelineId: bigint;
   /**
-   * The earlier timelines that the backup's timeline follows (supersedes), parent first. Names from
-   * release 0.2.0 list none.
+   * The earlier timelines that the backup's timeline supersedes, starting with its parent. Names
+   * from release 0.2.0 list none.
    */
   readonly after: readonly bigint[];
   /**
@@ -39,16 +42,18 @@ export interface BackupName {
   readonly revision: number;
 }
 
-/** Whether the name belongs to a backup, scheduled or not. */
+/**
+ * Whether the file name has the extension of a backup. The name need not have the standard format.
+ */
 export function isBackupName(name: string): boolean {
   return /\.db(\.age)?$/.test(name);
 }
 
 /**
  * Formats a name such as
- * `n1-20261128T101500Z-c8f2a18194e3a8c32-h5d1c07e2b9a4-a7e03b2c9d1f5-e977-r1234.db`. The parts
- * between the time and the revision use only the letters `a` to `f`, and `h`, because release 0.2.0
- * accepts no others there.
+ * `n1-20261128T101500Z-c8f2a18194e3a8c32-h5d1c07e2b9a4-a7e03b2c9d1f5-e977-r1234.db`. Between the
+ * time and the revision, the only letters used are `a` to `f` and `h`, because release 0.2.0
+ * accepts no other letters there.
  */
 export function formatBackupName(name: BackupName): string {
   return [
@@ -73,8 +78,8 @@ export function nameForBackup(time: number, backup: EtcdBackup): string {
 }
 
 /**
- * The name for the safety backup of the state that `snapshot restore` replaces. Such a backup is
- * restored only if an operator names it explicitly.
+ * The name for a safety backup, which `snapshot restore` takes of the current data before it
+ * replaces them. Such a backup is restored only if an operator names it explicitly.
  */
 export function nameForSafetyBackup(time: number): string {
   return `before-restore-${formatStamp(time)}.db`;
@@ -82,7 +87,7 @@ export function nameForSafetyBackup(time: number): string {
 
 const SAFETY_BACKUP = /^before-restore-\d{8}T\d{6}Z\.db/;
 
-/** Such as `20261128T101500Z`. */
+/** Formats a time in the form `20261128T101500Z`. */
 function formatStamp(time: number): string {
   return new Date(time).toISOString().replace(/[-:]|\.\d+/g, '');
 }
@@ -94,7 +99,7 @@ const NAME = new RegExp(
 );
 
 /**
- * Returns null unless the name has the standard format.
+ * Parses a backup's file name. Returns null if the name does not have the standard format.
  * @param location a name, path or URL
  */
 export function parseBackupName(location: string): BackupName | null {
@@ -158,7 +163,7 @@ function byData(a: BackupName, b: BackupName): number {
   return a.revision - b.revision || a.index - b.index || a.time - b.time;
 }
 
-/** The newest backup of each group. Among equals, the first one wins. */
+/** Returns the newest backup of each group. If several are equally new, the first one is chosen. */
 export function newestOfEach<T extends BackupName>(
   backups: readonly T[],
   groupKey: (backup: T) => unknown,
@@ -169,9 +174,10 @@ export function newestOfEach<T extends BackupName>(
 }
 
 /**
- * Returns the newest backup of each timeline that is not listed as `after` by another timeline's
- * backups. If there are several, only an operator can decide which one to restore. If two timelines
- * list each other, they were running at the same time, so neither supersedes the other.
+ * Returns the newest backup of each timeline, leaving out superseded timelines. A timeline is
+ * superseded if a backup of another timeline lists it as `after`. If several backups are returned,
+ * only an operator can decide which one to restore. If two timelines list each other, they were
+ * running at the same time, so neither supersedes the other.
  */
 export function lastBackups<T extends BackupName>(backups: readonly T[]): T[] {
   const links = backups.flatMap(({ timelineId, after }) => after.map((id) => [timelineId, id]));
@@ -187,13 +193,15 @@ export function lastBackups<T extends BackupName>(backups: readonly T[]): T[] {
 }
 
 /**
- * Returns the timelines that the next backup of this timeline lists as `after`:
- * - the parent of this timeline,
- * - every timeline whose backups list this one as `after` although this one is still running (when
- *   two timelines list each other, neither supersedes the other), and
+ * Returns the timelines that the next backup of the current timeline (`timelineId`) will list as
+ * `after`:
+ * - the parent of the current timeline,
+ * - every timeline whose backups claim to supersede the current timeline (listing such a timeline
+ *   in return cancels its claim), and
  * - the timelines in `past` that no other timeline in the store has superseded.
  *
- * @param past the timelines that this one was created from or has replaced, parent first
+ * @param past the timelines that the current timeline was created from or has replaced, starting
+ *   with its parent
  */
 export function timelinesBefore(
   timelineId: bigint,
@@ -209,11 +217,11 @@ export function timelinesBefore(
 }
 
 /**
- * Returns the backups to remove after `written` was stored. `written` and the most recent backups
- * before it are kept, `count` in total. Backups of other timelines are also kept. So are backups
- * with newer data than `written`, because they contain changes that the cluster has lost.
+ * Returns the backups to remove after `written` was stored. A total of `count` backups are kept:
+ * `written` and the most recent backups before it. Backups of other timelines are also kept. So are
+ * backups with newer data than `written`, because they contain changes that the cluster has lost.
  *
- * @param count 0 keeps all backups
+ * @param count the number of backups to keep, or 0 to keep all of them
  */
 export function obsoleteBackups<T extends BackupName>(
   earlier: readonly T[],

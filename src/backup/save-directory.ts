@@ -26,9 +26,10 @@ import { backupChunks } from './format/writer.js';
  * `backup`, and works on that copy, because opening a damaged LevelDB database deletes the parts
  * that cannot be read.
  *
- * @param onProgress if it throws, nothing is saved
- * @returns the revision, and `loss`, which explains why the backup may lack writes that the member
- *   had stored
+ * @param onProgress is called with the number of bytes saved so far. If it throws, no backup is
+ *   saved
+ * @returns the backup's `revision` and a `loss` message. If the backup may lack writes that the
+ *   member had stored, `loss` explains why. Otherwise it is null
  * @throws ConfigError, LogElsewhereError, and DamageError if the key space is damaged
  */
 export async function saveDirectory(
@@ -84,8 +85,8 @@ export async function saveDirectory(
 }
 
 /**
- * Locks the data directory, unless its file system is read-only, which is how Linux often mounts a
- * damaged one. No member can run on a read-only file system, so no lock is needed there.
+ * Locks the data directory, unless its file system is read-only. Linux often mounts a damaged file
+ * system read-only. No member can run on a read-only file system, so no lock is needed there.
  */
 async function lockUnlessReadOnly(dataDir: string): Promise<() => Promise<void>> {
   const failure = await access(dataDir, constants.W_OK).catch((thrown: unknown) => thrown);
@@ -107,7 +108,7 @@ function copyPart(original: Disk, copy: Disk, name: string): Promise<void> {
   });
 }
 
-/** @returns the log, or why it cannot be read */
+/** @returns the copied log, or a message that explains why the log cannot be read */
 async function copyLog(original: Disk, copy: Disk): Promise<LogRemains | string> {
   try {
     const { database } = await readCheckpoint(original);
@@ -117,8 +118,8 @@ async function copyLog(original: Disk, copy: Disk): Promise<LogRemains | string>
     const isLost =
       thrown instanceof DamageError || ['ENOENT', 'EIO'].includes(errorCode(thrown) ?? '');
     if (!isLost) throw thrown;
-    // Make the message name the original instead of the copy. One replacement covers both Raft
-    // databases, because the name of the second begins with the name of the first.
+    // In the message, replace the path of the copy with the path of the original. One replacement
+    // covers both Raft databases, because the name of the second begins with the name of the first.
     return asError(thrown).message.replaceAll(
       copy.describeLocation(FIRST_RAFT_DATABASE),
       original.describeLocation(FIRST_RAFT_DATABASE),

@@ -20,12 +20,12 @@ import {
 import { type BackupStore, type StoredFile, UnverifiedBackupError } from './stores/store.js';
 
 /**
- * The store is listed again, and a failed backup is retried, after this time or after the backup
- * interval, whichever is shorter.
+ * How long the schedule waits before it lists the store again or retries a failed backup. If the
+ * backup interval is shorter, that interval is used instead.
  */
 const CHECK_MS = 60_000;
 const PUBLICATION_POLL_MS = 100;
-/** How often a waiting schedule checks whether the member's state has changed. */
+/** How often the schedule checks for a change in the member's state while it is waiting. */
 const STATE_POLL_MS = 1_000;
 /**
  * How long a member waits for another member's overdue backup before it writes one itself. This
@@ -47,7 +47,7 @@ type TimedBackup = ScheduledBackup & { readonly begunAt: number };
 
 export interface BackupPorts {
   readonly clock: Clock;
-  /** In milliseconds since 1970, for file names. */
+  /** Returns the current time in milliseconds since 1970. It is used for file names. */
   readonly wallClock: () => number;
   readonly logger: Logger;
   /** @param signal cancels the requests to the store */
@@ -71,10 +71,10 @@ export interface BackupMember {
 
 /**
  * Writes backups on a schedule. The members coordinate only through the store. The member that
- * wrote the latest backup writes the next one. If that member is late, the leader takes over, and
- * after that any member. A store therefore gets one backup per interval, however many members share
- * it, and restarts and elections do not change the schedule. If two members do write at the same
- * time, both backups are valid.
+ * wrote the latest backup writes the next one. If that member is late, the leader takes over. If
+ * the leader is late too, any other member takes over. A store therefore gets one backup per
+ * interval, no matter how many members share it, and restarts and elections do not change the
+ * schedule. If two members do write at the same time, both backups are valid.
  *
  * Each member measures the interval with its own monotonic clock, from the time at which a backup
  * appeared.
@@ -84,27 +84,33 @@ export class ScheduledBackups {
   readonly counts = {
     completed: 0,
     failed: 0,
-    /** When the latest backup of any member started, in ms since 1970. Null if there is none. */
+    /**
+     * When the latest backup started, in ms since 1970, no matter which member wrote it. Null if
+     * there is no backup.
+     */
     latestTime: null as number | null,
     latestBytes: 0,
   };
   readonly #stopping = new AbortController();
   readonly #graceMs: number;
   /**
-   * The clock time (ms) at which the schedule started. It is reset when the store turns out to have
-   * no backup of the current timeline any more.
+   * The clock time (ms) at which the schedule started. It is reset when a listing shows that the
+   * store no longer has a backup of the current timeline.
    */
   #startedAt: number;
   #running: Promise<number> | null = null;
   /** The latest backup that this process has written. */
   #written: TimedBackup | null = null;
-  /** Whether authentication was disabled when `#written` began. */
+  /** Whether authentication was disabled when the backup in `#written` was started. */
   #isWrittenWithoutAuth = false;
-  /** The uploads since `#written` that could not be read back. The store may still list them. */
+  /**
+   * The names of the backups that were uploaded after `#written` but could not be read back for
+   * verification. The store may still list them.
+   */
   readonly #unverified = new Set<string>();
   /**
    * No backup is written before this clock time (ms). The backoff doubles with each upload that
-   * could not be verified, because the bucket may keep every attempt.
+   * could not be verified, because every such upload may leave a file in the bucket.
    */
   #backoffUntil = -Infinity;
   /** When the store was last listed, and when each backup in it had begun. */
@@ -113,7 +119,10 @@ export class ScheduledBackups {
   /** The backups that a restore would use instead of `#latest`, or would have to choose between. */
   #rivals: { readonly name: string }[] = [];
   #error: { readonly text: string; readonly at: number } | null = null;
-  /** Whether no backup has succeeded since `#error`. */
+  /**
+   * Set when a backup fails, unless the cause is that there is no leader. Cleared when
+   * `#backUpIfDue` next completes without an error.
+   */
   #isFailing = false;
 
   constructor(
@@ -143,8 +152,8 @@ export class ScheduledBackups {
     const latest = this.#latest?.timelineId === this.#timelineId ? this.#latest : undefined;
     const ageMs = now - (this.#latest?.begunAt ?? this.#startedAt);
     const maxAgeMs = 2 * (this.plan.intervalMs + 2 * this.#graceMs);
-    // Do not report the backup as overdue right after the start, so that a cluster that was stopped
-    // for a long time has time to write its first backup.
+    // Right after the schedule starts, do not report the backup as overdue. This gives a cluster
+    // that was stopped for a long time a chance to write a new backup first.
     const isOverdue = ageMs > maxAgeMs && now - this.#startedAt > Math.min(CHECK_MS, maxAgeMs);
     return {
       ageSeconds: latest ? secondsSince(latest.begunAt) : -1,
@@ -191,7 +200,10 @@ export class ScheduledBackups {
     return [this.#timelineId, this.member.isLeader, this.member.auth.view.isEnabled].join();
   }
 
-  /** Returns the time until the next backup of this member may be due. Never rejects. */
+  /**
+   * Writes a backup if one is due. Returns the time (ms) until this member's next backup may be
+   * due. Never rejects.
+   */
   async #backUpIfDue(): Promise<number> {
     const { clock, logger, openStore } = this.ports;
     try {
@@ -221,20 +233,23 @@ export class ScheduledBackups {
       this.counts.failed++;
       this.#error = { text: err.message, at: clock.now() };
       // Do not mark the backups as failing if the only cause is that there is no leader.
-      // `raftkv status` reports that separately, and must not report failing backups once there is
-      // a leader again.
+      // `raftkv status` reports a missing leader separately, and it must not say that backups are
+      // failing once there is a leader again.
       this.#isFailing ||= err.message !== NO_LEADER;
       logger.error({ err, directory: this.plan.directory }, 'backup failed, retrying later');
       return Infinity;
     }
   }
 
-  /** Returns the backups of all timelines, and records the latest one of this timeline. */
+  /**
+   * Returns the backups of all timelines, and records the latest backup of this member's timeline.
+   */
   async #list(store: BackupStore): Promise<ScheduledBackup[]> {
     const files = ((await store.list()) ?? []).filter(({ name }) => !this.#unverified.has(name));
     const stored = scheduledAmong(files);
     const at = this.ports.clock.now();
-    // A backup that was saved manually may have old data, so it does not replace a scheduled one.
+    // A backup that was saved manually may have old data, so it does not count when deciding
+    // whether a scheduled backup is due.
     const timed: TimedBackup[] = stored
       .filter((backup) => this.#isRestorable(backup, store) && backup.member !== SAVED_BY_HAND)
       .map((backup) => ({ ...backup, begunAt: this.#estimateStart(backup, at) }));
@@ -263,8 +278,8 @@ export class ScheduledBackups {
   }
 
   /**
-   * Whether the backup belongs to this member's timeline and, if a backup key is configured, is
-   * encrypted. A restore accepts no unencrypted backup in that case.
+   * Whether the backup belongs to this member's timeline. If a backup key is configured, the backup
+   * must also be encrypted, because a restore then accepts only encrypted backups.
    */
   #isRestorable({ timelineId, name }: ScheduledBackup, store: BackupStore): boolean {
     return timelineId === this.#timelineId && name.endsWith(store.suffix);
@@ -292,7 +307,8 @@ export class ScheduledBackups {
     const followerMs = this.member.isLeader ? 0 : this.#graceMs;
     if (latest === undefined) return this.#startedAt + followerMs;
     // A new cluster writes its first backup before it has users. Another backup is due as soon as
-    // authentication is enabled, so that the cluster is not restored without it.
+    // authentication is enabled, so that a restore does not bring the cluster back with
+    // authentication disabled.
     if (this.#isWrittenWithoutAuth && this.member.auth.view.isEnabled) return latest.begunAt;
     const lateMs = latest.member === this.name ? 0 : this.#graceMs + followerMs;
     return latest.begunAt + this.plan.intervalMs + lateMs;

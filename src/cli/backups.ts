@@ -8,13 +8,16 @@ import { commandError, ExitCode } from './failure.js';
 import { parsed, value } from './flags.js';
 import { interruption } from './processes.js';
 
-/* What the snapshot commands share. The code for backups is loaded only when one of them runs. */
+/*
+ * Helpers that the snapshot commands share. The backup modules are loaded only when one of these
+ * commands runs.
+ */
 
 export const keyFile = value('path to the key for encrypted backups, created by age-keygen');
 
 /**
- * The key file flag of the commands that read a backup. It defaults to the environment variable
- * that also gives a member its key.
+ * The flag that names the key file, for commands that read a backup. It defaults to
+ * RAFTKV_BACKUP_KEY_FILE, the same environment variable that a member reads.
  */
 export const keyFileOrVariable = parsed(
   (text) => text || (process.env['RAFTKV_BACKUP_KEY_FILE'] ?? ''),
@@ -23,7 +26,10 @@ export const keyFileOrVariable = parsed(
 
 const NEVER = new AbortController().signal;
 
-/** Opens the store of a file, folder or bucket. `name` is null unless it is a file. */
+/**
+ * Opens the backup store at `location`. If `location` is a file, opens the store that contains it
+ * and returns the file's name as `name`. For a folder or a bucket, `name` is null.
+ */
 export async function openLocation(location: string, keyPath: string, signal: AbortSignal = NEVER) {
   const { openBackupStore, splitLocation } = await import('../backup/stores/location.js');
   backupLocation.parse(location, 'the location');
@@ -77,10 +83,10 @@ export async function findBackup(store: BackupStore, name: string | null): Promi
 }
 
 /**
- * Runs `use` with the path of a backup, or of a temporary copy if the backup is encrypted or in a
- * bucket.
- * @param handlesSignals whether `use` stops by itself on a signal such as SIGINT. If not, the
- *   signal removes the copy and exits the program
+ * Runs `use` with the path of a backup. If the backup is encrypted or in a bucket, `use` gets the
+ * path of a temporary copy instead.
+ * @param handlesSignals whether `use` stops by itself on a signal such as SIGINT. If it does not,
+ *   this function removes the copy and exits the program when a signal arrives
  */
 export async function withLocalFile<T>(
   store: BackupStore,

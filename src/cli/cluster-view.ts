@@ -1,6 +1,6 @@
 /*
- * Asks a cluster for its members and for a verdict on its health, for `status`,
- * `doctor` and `member replace`.
+ * Asks a cluster for its members and for a verdict on its health. The commands `status`, `doctor`
+ * and `member replace` use this module.
  */
 import { text as readText } from 'node:stream/consumers';
 import type { Client } from '../client/client.js';
@@ -36,8 +36,8 @@ export interface MemberView extends DescribedMember {
 
 /**
  * Asks one of the endpoints about all members, because the members' own client URLs may be
- * unreachable from this machine. The members that do not respond to that endpoint are asked
- * directly, to find out why. The result is sorted by name.
+ * unreachable from this machine. If that endpoint gets no response from a member, the member is
+ * asked directly to find out why. The result is sorted by name.
  *
  * @throws ClientError when no endpoint answers; Failure when a login fails for lack of a leader
  */
@@ -89,7 +89,7 @@ export async function viewCluster(globals: Globals) {
 
 /**
  * Asks one member to describe the cluster.
- * @param asked the global options, with the endpoints from which that member is chosen
+ * @param asked the global options to connect with. The member is chosen from `asked.endpoints`
  */
 function describeCluster(asked: Globals, globals: Globals) {
   return withClient(asked, async (client) => {
@@ -100,7 +100,8 @@ function describeCluster(asked: Globals, globals: Globals) {
         if (!(thrown instanceof ClientError)) throw thrown;
         return askEachMember(client, globals);
       });
-    // Members of release 0.3.0 and of etcd send no verdict, so compute it here by the same rules.
+    // Members that run etcd or raftkv 0.3.0 send no verdict. In that case, compute it here by the
+    // rules that newer members use.
     const verdict = response.verdict ?? judge(response.members, response.wantedVoters);
     return { ...response, clusterId, memberId, verdict: verdict as Verdict };
   });
@@ -108,8 +109,8 @@ function describeCluster(asked: Globals, globals: Globals) {
 
 /**
  * Asks each member directly for its status. This is the fallback if the `Members` call fails. That
- * call always fails on etcd, which lacks the method. On raftkv it can time out while the member is
- * still waiting for its peers.
+ * call always fails on etcd, which lacks the method. On raftkv it can time out while the member
+ * that handles it is waiting for responses from its peers.
  */
 async function askEachMember(client: Client, globals: Globals): Promise<MembersResponse> {
   const listed = await client.call(ClusterService.MemberList, {}, { requireLeader: false });
@@ -146,7 +147,7 @@ export function askForStatus(
     try {
       return await send(onlyAt(globals, endpoint), MaintenanceService.Status, {}, options);
     } catch (thrown) {
-      // If /readyz fails too, the error of the call is the more useful one.
+      // Ignore a failure of /readyz, because the error from the Status call is more useful.
       const reason = lacksGrpc(thrown) ? await readReadyz(globals, endpoint).catch(() => '') : '';
       if (!reason.startsWith('waiting to join a cluster: ')) throw thrown;
       throw new WaitingError(ExitCode.unhealthy, reason.trim());
@@ -175,7 +176,7 @@ async function readReadyz({ tls, dialTimeoutMs }: Globals, endpoint: string): Pr
   return readText(response);
 }
 
-/** @throws Failure that says why endpoints are waiting to join a cluster, if any is */
+/** @throws Failure if any endpoint is waiting to join a cluster. The message says why it waits */
 async function throwIfWaiting(globals: Globals): Promise<void> {
   const lines = (await askForStatus(globals)).failures
     .filter(({ error }) => error instanceof WaitingError)
@@ -185,8 +186,8 @@ async function throwIfWaiting(globals: Globals): Promise<void> {
 
 /**
  * Throws a more helpful error if a login has failed because the cluster cannot commit. The error
- * names the missing voters, which the MissingVoters call reports without a login. Does nothing if
- * the login has failed for another reason.
+ * names the missing voters. They are fetched with the MissingVoters call, which needs no login.
+ * Does nothing if the login has failed for another reason.
  */
 async function throwIfLoginLacksQuorum(globals: Globals, thrown: unknown): Promise<void> {
   const isLeaderless = hasReason(thrown, 'NO_LEADER');

@@ -13,7 +13,7 @@ export interface Declaration<Declared extends Flags> {
    * of arguments.
    */
   readonly usage: string;
-  /** The first sentence is also shown in the list of all commands. */
+  /** The help text. Its first sentence is also shown in the list of all commands. */
   readonly description: string;
   readonly flags?: Declared;
   /** Command lines, each with an optional `# comment`. */
@@ -41,7 +41,7 @@ export interface Invocation<Declared extends Flags = NoFlags> extends CommandLin
 }
 
 interface Definition<Declared extends Flags> extends Declaration<Declared> {
-  /** Returns an exit code, if it is not 0. */
+  /** Runs the command. Returns the exit code. Returning nothing means exit code 0. */
   run(call: Invocation<Declared>): Promise<number | void>;
 }
 
@@ -49,11 +49,11 @@ interface Definition<Declared extends Flags> extends Declaration<Declared> {
 export interface Command extends Declaration<Flags> {
   /** The usage without the arguments, such as `lease revoke`. */
   readonly name: string;
-  /** Converts the flags and runs the command. Returns an exit code, if it is not 0. */
+  /** Parses the flag values and runs the command. Returns the exit code, or nothing for 0. */
   execute(line: CommandLine, globals: Globals): Promise<number | void>;
 }
 
-/** Makes a command whose `run` receives the flags that it declares, each with its type. */
+/** Creates a command. Its `run` function receives the declared flags as parsed, typed values. */
 export function defineCommand<Declared extends Flags = NoFlags>(
   definition: Definition<Declared>,
 ): Command {
@@ -73,8 +73,8 @@ export type Format = (typeof FORMATS)[number];
 export interface Globals {
   readonly endpoints: readonly string[];
   /**
-   * If the command uses an embedded member, its data directory, which is then the only entry in
-   * `endpoints`.
+   * The data directory of the embedded member that the command uses, or null if it uses none. If
+   * set, this directory is also the only entry in `endpoints`.
    */
   readonly embeddedDir: string | null;
   readonly dialTimeoutMs: number;

@@ -55,7 +55,7 @@ export function onlyAt(globals: Globals, endpoint: string): Globals {
   return { ...globals, endpoints: [endpoint] };
 }
 
-/** Sends one request with a client of its own. */
+/** Creates a client, sends one request with it, and closes the client. */
 export function send<Request, Response extends object>(
   globals: Globals,
   method: Method<Request, Response>,
@@ -65,7 +65,10 @@ export function send<Request, Response extends object>(
   return withClient(globals, (client) => client.call(method, fields, options));
 }
 
-/** Asks all endpoints concurrently. Both lists keep the order of the endpoints. */
+/**
+ * Calls `ask` for all endpoints concurrently. Returns a list of answers and a list of failures,
+ * both in the order of the endpoints.
+ */
 export async function askEach<T>(
   endpoints: readonly string[],
   ask: (endpoint: string) => Promise<T>,
@@ -115,7 +118,7 @@ interface RequestCommand<
   readonly method: Method<Request, Response>;
   /** The fields of the request. Default: none. */
   request?(call: Invocation<Declared>, client: ClusterClient): Sent | Promise<Sent>;
-  /** The output for -w simple and -w table. A line feed is appended if it is a string. */
+  /** Returns the output for -w simple and -w table. A string is printed with a final line feed. */
   simple(
     response: Answer<Response>,
     call: Invocation<Declared> & { readonly sent: Sent; readonly client: ClusterClient },
@@ -146,8 +149,8 @@ export function request<
 /**
  * Prints a response in the selected format. Returns false if stdout is closed.
  *
- * @param simple the output for -w simple and -w table. A line feed is appended if it is a string
- * @param json the output for -w json, instead of the response
+ * @param simple the output for -w simple and -w table. A string is printed with a final line feed
+ * @param json the value that -w json prints instead of the response
  */
 export function writeResponse<Response extends object>(
   { format, hex }: Globals,
@@ -163,7 +166,10 @@ export function writeResponse<Response extends object>(
   return writeOut(jsonLine(json ?? plainMessage(type, response, hasHexIds)));
 }
 
-/** etcdctl treats an authentication error as a connection error. */
+/**
+ * Matches the message of a failed login. Like etcdctl, we treat a failed login as a connection
+ * error.
+ */
 const LOGIN_FAILURE = /: authentication failed, /;
 
 /** Advice to append to particular server errors. */
@@ -177,8 +183,8 @@ const UNREACHABLE_ADVICE =
   'use --embedded for the member of an application, or start a cluster with `raftkv dev`';
 
 /**
- * Converts an error to a message for the user. Returns null if the error is a bug and needs its
- * stack trace.
+ * Converts an error to a message for the user. Returns null if the error is a bug, which should be
+ * reported with its stack trace.
  */
 export function explain(
   thrown: unknown,
@@ -198,7 +204,10 @@ export function explain(
   return error.syscall || error instanceof RaftkvError ? commandError(error.message) : null;
 }
 
-/** The message of an error, for commands that report each endpoint on a line of its own. */
+/**
+ * Returns the message of an error with any advice, without adding the endpoint. It is used by
+ * commands that print a separate line for each endpoint.
+ */
 export function explainEndpoint({ message }: Error): string {
   return message + (ADVICE.get(message) ?? '');
 }

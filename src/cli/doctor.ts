@@ -47,8 +47,8 @@ async function attempt(check: string, advice: string, work: () => Promise<Findin
 }
 
 /**
- * Checks this machine and the cluster. If options of `raftkv server` are given, it also checks that
- * member's installation.
+ * Checks this machine and the cluster. If options of `raftkv server` are given, it also checks the
+ * installation of the member that these options configure.
  */
 export async function examine(call: Invocation): Promise<Finding[]> {
   const hasMember = call.args.length > 0 || call.serverFlags.length > 0;
@@ -58,7 +58,10 @@ export async function examine(call: Invocation): Promise<Finding[]> {
   return [...checkDescriptors(), ...findings];
 }
 
-/** Rejects only if the configuration or the member's identity cannot be read. */
+/**
+ * Checks a member's installation and its cluster. The promise rejects only if the configuration or
+ * the member's identity cannot be read.
+ */
 async function checkMember(call: Invocation): Promise<Finding[]> {
   const { globals } = call;
   const { config, warnings } = await readConfig(call);
@@ -69,8 +72,8 @@ async function checkMember(call: Invocation): Promise<Finding[]> {
   const own = { ...globals, tls: globals.tls ?? ownClientTls(config, endpoint) };
   const { answers, failures } = await askForStatus(own, [endpoint]);
   const failure = failures[0]?.error;
-  // Some errors also show that the member is running. With authentication enabled, it may reject
-  // the call, or reject the login because it has no leader.
+  // Some errors also show that the member is running. If authentication is enabled, a running
+  // member may reject the call, or the login may fail because the member has no leader.
   const isRunning = failure
     ? isRejection(failure) || hasReason(failure, 'NO_LEADER') || failure instanceof WaitingError
     : answers[0]?.answer.header.memberId === memberId;
@@ -99,7 +102,7 @@ async function checkMember(call: Invocation): Promise<Finding[]> {
     }),
     await tryBackupDir(config),
     checkRestoreSource(config),
-    // Skip the port check if the member is running, because it occupies the ports itself.
+    // Skip the port check if the member is running, because the member itself occupies the ports.
     isRunning ? [] : await checkPorts(config),
     await checkPeers(config, cluster.members, globals.dialTimeoutMs),
     cluster.findings,
@@ -133,14 +136,14 @@ async function checkCertificates(config: ServerConfig): Promise<Finding[]> {
 }
 
 const REQUIRED_FREE_BYTES = 2 * MIN_FREE_BYTES;
-/** File system types of statfs(2) on Linux. */
+/** Maps file system types, as statfs(2) reports them on Linux, to the reason to avoid them. */
 const UNSUITABLE_FILE_SYSTEMS = new Map([
   [0x01021994, 'is in memory (tmpfs), so its data is lost when the machine restarts'],
   [0x6969, 'is on NFS, whose syncs and locks are unreliable'],
   [0x794c7630, 'is in the container file system (overlayfs), and is lost with the container'],
 ]);
 
-/** @param quotaBytes the maximum size of the data, or 0 if there is none */
+/** @param quotaBytes the maximum size of the data, or 0 if there is no limit */
 function checkDirectory(directory: string, quotaBytes: number): Promise<Finding[]> {
   const check = 'data directory';
   const path = resolve(directory);
@@ -186,7 +189,7 @@ function checkRestoreSource({ restoreFrom }: ServerConfig): Finding[] {
   return [warning('restore-from', `${resolve(restoreFrom)} does not exist`, advice)];
 }
 
-/** The latencies of synced writes in milliseconds. */
+/** Makes several synced writes in the directory, and returns their latencies in milliseconds. */
 async function measureSyncs(directory: string): Promise<number[]> {
   const scratch = fs.mkdtempSync(join(directory, '.doctor-'));
   try {
@@ -234,8 +237,9 @@ async function checkPorts(config: ServerConfig): Promise<Finding[]> {
 }
 
 /**
- * Checks the connections to the addresses in --join, or else to the other members. The options may
- * still list removed members, so the advice warns against starting such a member again.
+ * Tries to connect to the addresses in --join or, if there are none, to the other members. The
+ * server's options may still list members that were removed from the cluster, so the advice for an
+ * unreachable peer warns against restarting a removed member.
  *
  * @param members the current members, if the cluster has answered
  */
@@ -255,7 +259,7 @@ function checkPeers(config: ServerConfig, members: ClusterCheck['members'], time
     );
   }
   const current = members?.map((one) => ({ name: shownName(one), peerURLs: one.peerUrls }));
-  // A member with data does not use --initial-cluster, so an error in it does not matter.
+  // A member with data does not use --initial-cluster, so an error in that option does not matter.
   const peers = current ?? (bootstrap instanceof ConfigError ? [] : bootstrap.members);
   const advice = current ? '' : 'unless it was removed from the cluster, ';
   const ownUrls = toUrls(config.initialAdvertisePeerUrls);
@@ -286,7 +290,7 @@ async function connectFailure({ host, port, socketPath }: HostPort, timeoutMs: n
 
 interface ClusterCheck {
   readonly findings: Finding[];
-  /** Undefined unless the cluster has answered. */
+  /** The members of the cluster, or undefined if the cluster has not answered. */
   readonly members?: readonly MemberView[];
 }
 
@@ -300,8 +304,8 @@ async function checkCluster(globals: Globals, unavailable = error): Promise<Clus
     const { members, verdict } = await viewCluster(globals);
     const findings = [verdict.summary, ...verdict.findings].map((one) => {
       const { severity, subject, memberIds, message, remedy } = one;
-      // For a finding about a member, append the error that this command got when it asked that
-      // member.
+      // If the finding is about a member, and our request to that member has failed, append the
+      // error of that request.
       const reason = subject === 'member' && members.find(({ id }) => id === memberIds[0])?.error;
       const level = severity === 'ok' || severity === 'warning' ? severity : 'error';
       return finding(level)(subject, reason ? `${message}: ${reason}` : message, remedy);
@@ -344,8 +348,8 @@ async function checkClientUrls(views: readonly MemberView[], globals: Globals): 
 const TOLERATED_SECONDS = 5;
 
 /**
- * Compares the clock of a member with ours, by the Date header of its HTTP responses. Skips members
- * with TLS.
+ * Compares a member's clock with this machine's clock, using the Date header of an HTTP response
+ * from the member. Skips members that use TLS.
  */
 async function checkClock(endpoint: string, timeoutMs: number): Promise<Finding[]> {
   if (!endpoint.startsWith('http:')) return [];

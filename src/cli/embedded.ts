@@ -30,8 +30,9 @@ const CLIENTS_WITH_DATA_DIR = ['doctor', 'snapshot save', 'snapshot restore'];
 const localMembers = () => import('../embed/local-client.js');
 
 /**
- * Returns the data directory of the embedded member, or null if the command uses --endpoints. If
- * --data-dir has selected the member, the returned command line does not have that flag.
+ * Returns the data directory of the embedded member, or null if the command uses --endpoints. Also
+ * returns the command line, from which --data-dir is removed if that flag has selected the embedded
+ * member.
  *
  * @throws Failure, or ConfigError if --embedded does not find exactly one member
  */

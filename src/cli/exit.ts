@@ -10,8 +10,8 @@ const EXIT_TIMEOUT_MS = 5_000;
 
 /**
  * The FFI library koffi has an exit handler that syncs stdout and stderr, and deadlocks if the sync
- * fails. To avoid that, this function replaces both with the null device at exit, if they are
- * files.
+ * fails. To avoid that, this function makes the process replace stdout and stderr with the null
+ * device at exit, if they are redirected to files.
  */
 export function releaseOutputFilesAtExit(): void {
   // koffi is loaded only on Linux.
@@ -21,7 +21,7 @@ export function releaseOutputFilesAtExit(): void {
       try {
         closeSync(descriptor);
       } catch {
-        // Ignore the error. The descriptor is closed even if the disk reports one.
+        // Ignore the error, because the descriptor is closed even if `closeSync` throws.
       }
       // The system assigns the lowest free descriptor, which is the one that was just closed.
       openSync(devNull, 'w');
@@ -31,14 +31,15 @@ export function releaseOutputFilesAtExit(): void {
 
 /**
  * Starts a watchdog process that kills this process unless this process exits soon. A timer would
- * not work: on exit, Node.js waits for its thread pool, where a write may hang, and runs no timers
- * in the meantime. Logging may block too.
+ * not work, because Node.js runs no timers while it waits for its thread pool on exit, and a disk
+ * write may hang in that pool. A blocked write of a log message would also keep a timer from
+ * running.
  */
 export function startExitWatchdog(): void {
   // `cat` reads a pipe from this process, so `cat` ends when this process does. The watchdog
-  // inherits the open files of LevelDB, and holds them until it exits. It is a shell script so that
-  // it can exit within milliseconds. If the `timeout` command is not installed, the watchdog does
-  // nothing.
+  // inherits the open files of LevelDB and keeps them open, so it must exit quickly after this
+  // process. That is why it is a shell script, which exits within milliseconds. If the `timeout`
+  // command is not installed, the watchdog does nothing.
   const script =
     `timeout ${EXIT_TIMEOUT_MS / 1000} cat; ` +
     `case $? in 124 | 143) kill -KILL ${process.pid} ;; esac`;

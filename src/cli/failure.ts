@@ -1,4 +1,7 @@
-/** The exit codes of etcdctl. Only raftkv has `degraded` and `lockLost`. */
+/**
+ * The exit codes. They are the same as in etcdctl, except that raftkv adds `degraded` and
+ * `lockLost`.
+ */
 export const ExitCode = {
   ok: 0,
   error: 1,

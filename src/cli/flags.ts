@@ -7,14 +7,14 @@ import { badArguments, ExitCode, Failure } from './failure.js';
 
 /* Declares flags, and converts flags and arguments to the values of requests. */
 
-/** The declaration of a flag. Except for `read`, these are the options of yargs. */
+/** The declaration of a flag. All properties except `read` are yargs options. */
 export interface Flag<Value = unknown> {
-  /** A boolean needs no value on the command line. */
+  /** A boolean flag needs no value on the command line. */
   readonly type: 'boolean' | 'string';
   readonly describe: string;
   /** The default value, as a user would write it. */
   readonly default?: string | boolean;
-  /** The letter of the short form. */
+  /** The letter of the flag's short form, such as `w` for `-w`. */
   readonly alias?: string;
   /**
    * The allowed values, used only for help and completion. It is up to `read` to check the value.
@@ -22,8 +22,9 @@ export interface Flag<Value = unknown> {
   readonly choices?: readonly string[];
   /**
    * Converts the flag's text to its value. If the flag is not given, this function receives the
-   * default or, without a default, `false` or an empty string.
-   * @param name such as `--rev`
+   * default as text. If there is no default, it receives "false" for a boolean flag, and an empty
+   * string for any other flag.
+   * @param name the name of the flag, such as `--rev`
    * @throws Failure, ConfigError
    */
   readonly read: (text: string, name: string) => Value;
@@ -32,7 +33,7 @@ export interface Flag<Value = unknown> {
 /** Flag declarations, keyed by the flag's name without the leading dashes. */
 export type Flags = Readonly<Record<string, Flag>>;
 
-/** What a command receives for the flags that it has declared. */
+/** The parsed values that a command receives for the flags that it has declared. */
 export type Values<Declared extends Flags> = {
   readonly [Name in keyof Declared]: ReturnType<Declared[Name]['read']>;
 };
@@ -51,7 +52,9 @@ export function parsed<Value>(
   return { type: 'string', describe, read, ...(otherwise && { default: otherwise }) };
 }
 
-/** A flag with any text. Without a default, it is empty unless it is given. */
+/**
+ * A flag that accepts any text. If it is not given, its value is `otherwise` or an empty string.
+ */
 export function value(describe: string, otherwise?: string): Flag<string> {
   return parsed((text) => text, describe, otherwise);
 }
@@ -66,7 +69,12 @@ export function duration(describe: string, otherwise: string): Flag<number> {
   return parsed(parseDuration, describe, otherwise);
 }
 
-/** Converts the texts of the given flags, and the defaults of the others. @throws Failure */
+/**
+ * Returns the value of each declared flag. The value is parsed from the flag's text in `given`, or
+ * from its default if the flag was not given.
+ *
+ * @throws Failure
+ */
 export function readFlags<Declared extends Flags>(
   declared: Declared,
   given: ReadonlyMap<string, string>,
@@ -78,7 +86,10 @@ export function readFlags<Declared extends Flags>(
   return Object.fromEntries(values) as Values<Declared>;
 }
 
-/** Parses a text like an option of the server, but fails with the exit code for bad arguments. */
+/**
+ * Parses `text` in the same way as the server parses an option of this kind. If the text is
+ * invalid, the command fails with the exit code for bad arguments.
+ */
 export function parseArgument<Value>(kind: Kind<Value>, text: string, name: string): Value {
   const value = valueOrConfigError(() => kind.parse(text, name));
   if (value instanceof ConfigError) throw badArguments(value.message);
@@ -94,7 +105,7 @@ export function parseDuration(text: string, name: string, leastMs = 1): number {
   throw new Failure(exitCode, `${name}: expected a duration such as 30s, found "${text}"`);
 }
 
-/** A time to live in whole seconds, as leases need it. */
+/** Parses a time to live, and rounds it up to whole seconds, which is the unit that leases use. */
 export function parseTtlSeconds(text: string, name: string): number {
   return Math.ceil(parseDuration(text, name) / 1000);
 }
@@ -103,13 +114,13 @@ export function isId(text: string): boolean {
   return /^[0-9a-fA-F]{1,16}$/.test(text);
 }
 
-/** A lease or member id in hexadecimal. */
+/** Parses a hexadecimal lease ID or member ID. */
 export function parseId(text = ''): bigint {
   if (isId(text)) return BigInt(`0x${text}`);
   throw badArguments(`bad ID "${text}"; expected a hexadecimal number`);
 }
 
-/** Ids of leases are signed. */
+/** Parses a hexadecimal lease ID. Lease IDs are signed 64-bit integers. */
 export function parseLeaseId(text?: string): bigint {
   return BigInt.asIntN(64, parseId(text));
 }
@@ -121,8 +132,8 @@ export const rangeFlags = {
 };
 
 /**
- * The range for `<key> [range_end]`, --prefix and --from-key. An empty `rangeEnd` selects only the
- * key.
+ * Converts the arguments `<key> [range_end]` and the flags --prefix and --from-key to the range
+ * fields of a request. If the returned `rangeEnd` is empty, the request selects a single key.
  */
 export function rangeFields(
   { prefix, 'from-key': fromKey }: Partial<Values<typeof rangeFlags>>,

@@ -9,8 +9,8 @@ import { readLogin } from './input.js';
 import { note } from './output.js';
 
 /**
- * The flags of all commands. Each can also be an environment variable, such as RAFTKV_ENDPOINTS or
- * ETCDCTL_ENDPOINTS.
+ * The flags that every command accepts. Each can also be set by an environment variable, such as
+ * RAFTKV_ENDPOINTS or ETCDCTL_ENDPOINTS.
  */
 export const globalFlags = {
   endpoints: parsed(
@@ -60,9 +60,10 @@ type GlobalValues = Values<typeof globalFlags>;
 
 /**
  * Reads each global flag from the command line, the environment or its default, in that order.
- * @param isForServer true if --discovery-srv and its environment variable configure
- *   `raftkv server`, and so must not select the endpoints
- * @param embeddedDir replaces the endpoints, the certificates and the user
+ * @param isForServer true if the command accepts the flags of `raftkv server`. In that case,
+ *   --discovery-srv and its environment variable are server options and do not select the endpoints
+ * @param embeddedDir the data directory of an embedded member. If it is set, it becomes the only
+ *   endpoint, and the flags for certificates and authentication are ignored
  * @throws Failure
  */
 export async function readGlobals(
@@ -91,7 +92,7 @@ export async function readGlobals(
   };
 }
 
-/** The texts of the environment variables, by the name of the flag. */
+/** Returns the values of the environment variables that set global flags, keyed by flag name. */
 function readVariables(): Map<string, string> {
   const texts = new Map<string, string>();
   for (const [flag, { type }] of Object.entries(globalFlags)) {

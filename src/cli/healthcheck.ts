@@ -1,7 +1,8 @@
 /*
- * The HEALTHCHECK of the container image. It requests /livez, or the path in its argument, from the
- * member in this container. Exits with 0 or 1. It finds the URL in the RAFTKV_* environment
- * variables, and prefers one without TLS.
+ * The HEALTHCHECK of the container image. This script sends a request to the member in this
+ * container, and exits with 0 if the response has status 200, and with 1 otherwise. The path of the
+ * request is the script's argument, or /livez by default. The script takes the member's URL from
+ * the RAFTKV_* environment variables, and prefers a URL without TLS.
  */
 import { readFileSync } from 'node:fs';
 import { get as getPlain } from 'node:http';

@@ -22,7 +22,7 @@ export async function showHelp(argv: readonly string[]): Promise<void> {
   else await writeLine(await helpText(argv));
 }
 
-/** The commands by the first word of their names. */
+/** The commands, grouped by the first word of their names. */
 const groups = groupBy(commands, ({ name }) => name.replace(/ .*/, ''));
 
 async function helpText(argv: readonly string[]): Promise<string> {
@@ -31,7 +31,8 @@ async function helpText(argv: readonly string[]): Promise<string> {
   const group = argv.map((word) => groups.get(word)).find(Boolean);
   const parts = ['raftkv <command> [flags]'];
   for (const [task, members] of Object.entries(group ? { Commands: group } : commandsByTask)) {
-    // yargs supports only one list of commands, so each task is rendered as a separate help screen.
+    // The help groups the commands by task, but yargs supports only one list of commands per help
+    // screen. So we render a separate screen for each task, and join the screens.
     const list = newScreen();
     for (const one of members) list.command(one.name, summarize(one));
     parts.push((await list.getHelp()).replace(/^.*?(?=:\n)/s, task));
@@ -62,7 +63,10 @@ function newScreen(argv: readonly string[] = []) {
     .wrap(WIDTH);
 }
 
-/** @param moreFlags flags to list after those of the command, each with its `group` */
+/**
+ * @param moreFlags additional flags to list after the command's own flags. Each must have a
+ *   `group`, which is the heading that it is listed under
+ */
 export function commandHelp(
   { usage, description, flags = {}, examples }: Command,
   moreFlags: Record<string, Options> = {},
@@ -81,7 +85,12 @@ function summarize({ description }: Command): string {
   return description.replace(/\.( [\s\S]*)?$/, '');
 }
 
-/** Defines all commands and flags in yargs, which completes them. @throws Failure */
+/**
+ * Prints a shell completion script, or the completions that such a script asks for. For this
+ * purpose, it declares all commands and flags to yargs.
+ *
+ * @throws Failure
+ */
 async function complete(argv: readonly string[]): Promise<void> {
   const [first = '', shell = ''] = argv;
   const isScript = first === 'completion';
@@ -94,7 +103,7 @@ async function complete(argv: readonly string[]): Promise<void> {
         "(commandline -ct))'",
     );
   }
-  // yargs reads the shell from the environment.
+  // yargs uses the variable SHELL to decide which shell to write the script for.
   if (isScript) process.env['SHELL'] = shell;
   const cli = newScreen(argv).exitProcess(false).completion('completion', false);
   for (const [word, members] of groups) {

@@ -21,7 +21,7 @@ export async function* linesOfStdin(output?: Writable): AsyncGenerator<string, v
 
 /**
  * Asks the user to type "yes".
- * @param otherwise the start of the error message for any other answer
+ * @param otherwise the text that the error message starts with if the user answers anything else
  */
 export async function confirm(action: string, otherwise: string): Promise<void> {
   note(`Type "yes" to ${action}:`);
@@ -33,7 +33,8 @@ export async function confirm(action: string, otherwise: string): Promise<void> 
 }
 
 /**
- * Reads a password from the first line of stdin. A terminal shows the prompt, but not the password.
+ * Reads a password from the first line of stdin. If stdin is a terminal, this function shows the
+ * prompt and hides what the user types.
  */
 async function readPassword(prompt: string): Promise<string> {
   const { isTTY } = process.stdin;
@@ -46,7 +47,7 @@ async function readPassword(prompt: string): Promise<string> {
   throw badArguments('expected a password on stdin');
 }
 
-/** Reads a new password, twice on a terminal. */
+/** Reads a new password. If stdin is a terminal, the user must type the password twice. */
 export async function readNewPassword(user: string): Promise<string> {
   const first = await readPassword(`Password of ${user}: `);
   if (!process.stdin.isTTY) return first;
@@ -55,11 +56,14 @@ export async function readNewPassword(user: string): Promise<string> {
   throw badArguments('given passwords are different');
 }
 
-/** Parses `--user` and `--password`. Prompts for a missing password. Undefined without a user. */
+/**
+ * Parses `--user` and `--password`. Prompts for the password if neither flag contains one. Returns
+ * undefined if no user is given.
+ */
 export async function readLogin(user: string, password: string): Promise<Login | undefined> {
   if (user === '') return undefined;
   // Strip a trailing newline. In the Helm chart, the password comes from an environment variable
-  // with the content of `--initial-root-password-file`, which may end with one.
+  // that holds the content of `--initial-root-password-file`, and that file may end with a newline.
   if (password !== '') return { username: user, password: password.replace(/\r?\n$/, '') };
   const { name, password: given } = splitUser(user);
   return { username: name, password: given ?? (await readPassword('Password: ')) };

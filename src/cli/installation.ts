@@ -18,7 +18,8 @@ import { RevocationList } from '../tls/revocation-list.js';
 import type { Invocation } from './command.js';
 
 /**
- * Reads the configuration as `raftkv server` does, from flags, environment and a file argument.
+ * Reads the configuration as `raftkv server` does, from the flags, the environment, and the
+ * configuration file that the command's first argument names, if any.
  *
  * @throws ConfigError
  */
@@ -32,15 +33,17 @@ export async function readConfig({ args: [file], serverFlags }: Invocation) {
 export function ownEndpoint(config: ServerConfig): string {
   const [at] = config.advertiseClientUrls;
   if (at === undefined || !isWildcard(at.host)) return at?.url ?? '';
-  // A replica that advertises a wildcard address replaces it with the host of its peer URL, or else
-  // with its own address. Do the same here, with localhost as its own address.
+  // If a replica's client URL has a wildcard address, the replica advertises the host of its peer
+  // URL instead. If that host is a wildcard too, it advertises its own address. Do the same here,
+  // but use localhost in the second case.
   const named = config.initialAdvertisePeerUrls.find(({ host }) => !isWildcard(host));
   return withHost(at, named?.host || 'localhost').url;
 }
 
 /**
- * The certificates with which the member would call `endpoint` itself. Returns null without TLS.
- * Also returns null if a file is unreadable, because `checkKeyFiles` reports that.
+ * Returns the TLS options for calling `endpoint` with the member's own certificates, or null if the
+ * endpoint does not use TLS. An unreadable file also results in null rather than an error, because
+ * `checkKeyFiles` reports such files.
  */
 export function ownClientTls(config: ServerConfig, endpoint: string): TlsOptions | null {
   const { cert, clientCert, clientKey, ca, isAuto } = config.clientTls;
@@ -48,8 +51,8 @@ export function ownClientTls(config: ServerConfig, endpoint: string): TlsOptions
   if (isAuto) return { insecureSkipVerify: true };
   const read = (file: NamedFile | null): string => (file ? readFileSync(file.path, 'utf8') : '');
   try {
-    // No option names the CA that signed the server certificate, so also trust that certificate
-    // directly.
+    // No option names the CA that signed the server certificate, so also trust the server
+    // certificate directly.
     const trusted = [cert, ca, config.peerTls.ca].map(read).join('\n');
     return { ca: trusted, cert: read(clientCert), key: read(clientKey) };
   } catch {
@@ -89,7 +92,7 @@ export interface Finding {
    */
   readonly level: 'ok' | 'warning' | 'error';
   readonly found: string;
-  /** How to fix it. */
+  /** How to fix the problem that was found. */
   readonly advice: string;
 }
 
@@ -100,11 +103,11 @@ export const ok = finding('ok');
 export const warning = finding('warning');
 export const error = finding('error');
 
-/** How long a store may take for all steps of `tryBackupDir`. */
+/** How long the backup store may take for all steps of `tryBackupDir`. */
 const PROBE_TIMEOUT_MS = 20_000;
 /**
- * The size of the test file's content, without its hash. The store verifies the file like a backup,
- * whose size without the hash must be a multiple of 512 bytes.
+ * The size of the test file's content, without its hash. The store verifies this file as if it were
+ * a backup, and the size of a backup without its hash must be a multiple of 512 bytes.
  */
 const PROBE_BYTES = 512;
 
@@ -126,8 +129,8 @@ export async function tryBackupDir(config: ServerConfig): Promise<Finding[]> {
       await tryRemove();
       throw thrown;
     });
-    // Ignore a failed removal if the member keeps all backups, because it then needs no permission
-    // to remove files.
+    // Ignore a failed removal if the member keeps all backups, because such a member does not need
+    // permission to remove files.
     await (retention === 0 ? tryRemove() : store.remove(name));
     return [ok('backups', `${directory} can be written and read`)];
   } catch (thrown) {

@@ -35,7 +35,10 @@ export function openLogger(config: LoggingConfig): Logger {
   );
 }
 
-/** Writes synchronously, because the last messages before a crash are the most important ones. */
+/**
+ * Opens a log output. The output writes synchronously, because the last messages before a crash are
+ * the most important ones.
+ */
 function openOutput(name: string, rotation: LogRotation | null): DestinationStream {
   // For the output `systemd/journal`, etcd writes to the journal directly. We write to stderr,
   // which systemd collects.
@@ -50,8 +53,9 @@ function openOutput(name: string, rotation: LogRotation | null): DestinationStre
 }
 
 /**
- * Drops lines that cannot be written, for example after the terminal was closed. A destination that
- * has failed is replaced, because it would keep all unwritten lines in memory.
+ * Returns a stream for stdout or stderr that drops the lines that it cannot write, for example
+ * after the terminal was closed. After an error, the stream opens a new pino destination, because
+ * the failed destination would keep all unwritten lines in memory.
  */
 function standardStream(descriptor: 1 | 2): DestinationStream {
   const open = (): DestinationStream =>
@@ -64,13 +68,14 @@ const MIB = 1024 * 1024;
 const STAMP = /\d{4}-\d\d-\d\dT\d\d-\d\d-\d\d\.\d{3}/;
 
 /**
- * A log file. When it is full, it is renamed in the same way as by etcd's lumberjack library, for
- * example to `a-2026-11-28T14-30-00.123.log`.
+ * A log file. When the file is full, a timestamp is added to its name, so that `a.log` becomes
+ * `a-2026-11-28T14-30-00.123.log`, for example. The names match those of lumberjack, the library
+ * that etcd uses for log rotation.
  */
 export class LogFile {
   #file: number;
   #bytes: number;
-  /** Resolves when old files have been removed and compressed. */
+  /** Resolves when the removal and compression of rotated files has finished. */
   cleaned: Promise<void> = Promise.resolve();
 
   /** @throws the system's error when the file cannot be opened */
@@ -84,8 +89,8 @@ export class LogFile {
   }
 
   /**
-   * A line that cannot be written goes to stderr, so that the member keeps running when its log
-   * disk is full.
+   * A line that cannot be written goes to stderr, so that the member keeps running when the disk
+   * with the log file is full.
    */
   write(line: string): void {
     try {
@@ -136,7 +141,7 @@ export class LogFile {
 
   /**
    * Removes the rotated files that exceed the limits, and compresses the others if that is enabled.
-   * A compression that a crash has interrupted is repeated.
+   * If a crash has interrupted the compression of a file, the file is compressed again.
    */
   async #clean(): Promise<void> {
     const { maxage = 0, maxbackups = 0, compress } = this.rotation ?? {};
@@ -173,7 +178,10 @@ function humanReadable(stream: DestinationStream): DestinationStream {
   return { write: (line) => stream.write(formatLine(JSON.parse(line) as LogLine)) };
 }
 
-/** One line for each event. The stack trace of an error follows. */
+/**
+ * Formats a log event as one line. If the event has an error, the stack trace follows that line,
+ * except at the levels `info` and `warn`.
+ */
 export function formatLine({ level, time, member, msg, err, ...fields }: LogLine): string {
   const rest = Object.entries(fields).map(([name, value]) => ` ${name}=${plain(value)}`);
   const error = err === undefined ? '' : ` err=${plain(err.message ?? '')}`;

@@ -26,10 +26,11 @@ async function showHelp(argv: readonly string[]): Promise<void> {
   await (await import('./help.js')).showHelp(argv);
 }
 
-/** Returns an exit code, if it is not 0. */
+/** Runs the command that `argv` names. Returns its exit code, or nothing if the code is 0. */
 async function run(argv: readonly string[]): Promise<number | void> {
   if (argv[0] === '--version') return run(['version', ...argv.slice(1)]);
-  // Node.js replaces invalid UTF-8 in arguments with U+FFFD, which would silently change the key.
+  // Node.js replaces invalid UTF-8 in arguments with U+FFFD, which would silently change a binary
+  // key.
   const lost = argv.find((word) => word.includes('\uFFFD'));
   if (lost !== undefined) {
     throw badArguments(`${JSON.stringify(lost)} is not valid UTF-8; use etcdctl for a binary key`);
@@ -42,7 +43,7 @@ async function run(argv: readonly string[]): Promise<number | void> {
   const before = parseCommandLine(argv, { flags: acceptedFlags, maxOwnArgs: 1 });
   const [first = '', ...rest] = before.args;
   const names = commands.map(({ name }) => name);
-  // Flags may come between the two words of a name, as in `endpoint --cluster health`.
+  // Flags may come between the two words of a command name, as in `endpoint --cluster health`.
   const position = rest.findIndex((word) => names.includes(`${first} ${word}`));
   const typed = position < 0 ? first : `${first} ${rest[position]}`;
   const command = commands.find(({ name }) => name === typed);
@@ -80,7 +81,7 @@ function suggestCommands(names: readonly string[], first: string, second = '-'):
   );
 }
 
-/** @throws Failure unless the number of arguments is the one in `usage` */
+/** @throws Failure if there are fewer or more arguments than `usage` allows */
 function checkArguments({ usage, examples }: Command, args: readonly string[]): void {
   const min = usage.match(/</g)?.length ?? 0;
   const max = usage.endsWith('...]') ? Infinity : min + (usage.match(/\[/g)?.length ?? 0);

@@ -8,11 +8,11 @@ import { isId, parseId } from './flags.js';
 type Listed = Pick<Member, 'ID' | 'name' | 'peerURLs'>;
 
 /**
- * Resolves a member name or a hexadecimal ID to an ID. An ID need not belong to a member. Returns
- * null for an unknown name.
+ * Resolves a member name or a hexadecimal ID to an ID. A hexadecimal ID is returned even if no
+ * member has it. Returns null for an unknown name.
  *
- * @throws Failure if the text matches several members. Names need not be unique, and can look like
- *   IDs
+ * @throws Failure if the text matches several members. This can happen because names need not be
+ *   unique, and because a name can look like an ID
  */
 export function findMemberId(members: readonly Listed[], text: string): bigint | null {
   const id = isId(text) ? parseId(text) : null;

@@ -3,9 +3,9 @@ import type { Field, MessageType } from '../rpc/message.js';
 import type { Globals } from './command.js';
 import { commandError } from './failure.js';
 
-/* Everything that commands print: the formats of etcdctl, messages, and the progress line. */
+/* Prints the output of commands: results in etcdctl's formats, messages, and the progress line. */
 
-/** Text, or the bytes of keys and values. */
+/** The pieces of a command's output. Each piece is text, or the raw bytes of a key or value. */
 export type Output = readonly (string | Buffer)[];
 
 /**
@@ -34,7 +34,10 @@ export function plainMessage(
   return plain;
 }
 
-/** A field of a oneof is undefined unless it is the one that is set. */
+/**
+ * Returns the value of a field. For a field in a protobuf `oneof`, it returns undefined unless the
+ * message has selected that field.
+ */
 function fieldValue({ property, oneof }: Field, message: object): unknown {
   const values = message as Readonly<Record<string, unknown>>;
   if (oneof === undefined) return values[property];
@@ -44,12 +47,12 @@ function fieldValue({ property, oneof }: Field, message: object): unknown {
 
 const capitalized = (name: string): string => name.slice(0, 1).toUpperCase() + name.slice(1);
 
-/** A value as one line of JSON. */
+/** Formats a value as one line of JSON. */
 export function jsonLine(value: unknown): Output {
   return [`${toJson(value)}\n`];
 }
 
-/** JSON with exact 64-bit integers, and bytes as base64. */
+/** Converts a value to JSON. It writes 64-bit integers exactly, and encodes bytes as base64. */
 function toJson(value: unknown): string {
   if (typeof value === 'bigint') return String(value);
   if (Buffer.isBuffer(value)) return `"${value.toString('base64')}"`;
@@ -59,7 +62,7 @@ function toJson(value: unknown): string {
   return `{${members.map(([name, inner]) => `${JSON.stringify(name)}:${toJson(inner)}`).join()}}`;
 }
 
-/** A line `"Name" : value` for each field of a message and of the messages in it. */
+/** Returns a line `"Name" : value` for each field of a message, including nested messages. */
 export function fieldLines(
   type: MessageType<unknown>,
   message: object,
@@ -104,8 +107,8 @@ function columnWidths([head = [], ...rows]: readonly Row[]): number[] {
 }
 
 /**
- * Formats rows for -w simple, or else as a table like etcdctl, with centered headings,
- * right-aligned cells, and no lines between rows.
+ * Formats rows as comma-separated lines or, with -w table, as a table. As in etcdctl, the table has
+ * centered headings, right-aligned cells, and no lines between rows.
  */
 export function formatRows({ format }: Globals, head: Row, rows: readonly Row[]): Output {
   if (format !== 'table') return rows.map((row) => `${row.join(', ')}\n`);
@@ -135,19 +138,19 @@ export function alignedLines(rows: readonly Row[]): string[] {
   });
 }
 
-/** Quotes bytes so that Go and shells with `printf %b` can read them. */
+/** Quotes bytes in a form that both Go and the shell command `printf %b` can decode. */
 export function quote(value: Buffer | string): string {
   const text = value.toString();
   const isText = typeof value === 'string' || value.equals(Buffer.from(text));
   return isText ? JSON.stringify(text) : `"${hexEscaped(value)}"`;
 }
 
-/** The format of --hex: `\x61\x62` for `ab`. */
+/** Escapes bytes in the format of --hex. For example, `ab` becomes `\x61\x62`. */
 export function hexEscaped(bytes: Buffer): string {
   return bytes.toString('hex').replaceAll(/../g, '\\x$&');
 }
 
-/** `20 kB` or `1.5 MB`, as in etcdctl. */
+/** Formats a size as etcdctl does, for example as `20 kB` or `1.5 MB`. */
 export function humanBytes(bytes: number): string {
   const exponent = Math.floor((String(Math.floor(bytes)).length - 1) / 3);
   const value = bytes / 1000 ** exponent;
@@ -156,8 +159,8 @@ export function humanBytes(bytes: number): string {
 }
 
 /**
- * Ignores the error events of closed pipes, which would end the program. `writeOut` reports the
- * error to its caller.
+ * Ignores error events on stdout and stderr, such as those caused by a closed pipe. An unhandled
+ * error event would end the program. `writeOut` still tells its caller when a write has failed.
  */
 export function ignorePipeErrors(): void {
   process.stdout.on('error', () => undefined);
@@ -200,13 +203,16 @@ const REDRAW_MS = 200;
 /** Moves the cursor to the beginning of the line, and erases the line. */
 const ERASE = '\r\x1b[K';
 
-/** Whether a progress line is being shown. If so, a nested `withProgress` shows no second one. */
+/**
+ * Whether a progress line is being shown. If so, a nested `withProgress` does not show another
+ * line.
+ */
 let isShown = false;
 
 /**
- * Runs `work`. If stderr is a terminal, it shows one line meanwhile, such as
- * `Saving: 12 MB of 48 MB (25%), 3 s`, and erases it at the end. `work` must not print anything.
- * It can report how many bytes are done, and how many there are in total if that is known.
+ * Runs `work`. If stderr is a terminal, a progress line such as `Saving: 12 MB of 48 MB (25%), 3 s`
+ * is shown while `work` runs, and is erased at the end. `work` must not print anything. It can call
+ * `report` with the number of bytes that it has processed and, if known, the total number of bytes.
  */
 export async function withProgress<T>(
   activity: string,

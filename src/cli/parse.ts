@@ -4,14 +4,17 @@ import type * as ServerFlags from '../config/flags.js';
 import { didYouMean } from '../config/names.js';
 import type { Flags } from './flags.js';
 
-/** What a command accepts. */
+/** The flags and arguments that a command accepts. */
 export interface Syntax {
   readonly flags: Flags;
-  /** The words after this many arguments are arguments too, even if they look like flags. */
+  /**
+   * Once this many arguments have been read, all remaining words are treated as arguments, even if
+   * they look like flags.
+   */
   readonly maxOwnArgs?: number | undefined;
   /**
-   * Set for commands that accept the flags of `raftkv server`. Other commands do not load that
-   * module.
+   * The module that defines the flags of `raftkv server`. It is loaded only for commands that
+   * accept these flags.
    */
   readonly server?: typeof ServerFlags | undefined;
 }
@@ -23,21 +26,22 @@ export interface CommandLine {
    */
   readonly given: ReadonlyMap<string, string>;
   readonly args: readonly string[];
-  /** The arguments after `--`, which `args` contains too. Null without `--`. */
+  /** The arguments after `--`, or null if there is no `--`. They are also included in `args`. */
   readonly dashed: readonly string[] | null;
   /** The flags of `raftkv server` that were given. */
   readonly serverFlags: ServerFlags.FlagTexts;
 }
 
-/** The settings with which yargs reads a line as etcd and etcdctl do. */
+/** The settings that make yargs parse a command line in the same way as etcd and etcdctl. */
 const LIKE_ETCD = {
-  // `007` and `1e3` are keys and values, not numbers.
+  // Words such as `007` and `1e3` can be keys or values, so they must not be converted to numbers.
   'parse-numbers': false,
   'parse-positional-numbers': false,
   // The word after a flag is its value, even in `--password -x`.
   'nargs-eats-options': true,
   'duplicate-arguments-array': false,
-  // A flag has only the names that it declares. `--no-password` is a flag, not a negation.
+  // yargs must not derive additional names for a flag. For example, `--no-password` is a separate
+  // flag, not the negation of `--password`.
   'boolean-negation': false,
   'camel-case-expansion': false,
   'dot-notation': false,
@@ -46,19 +50,23 @@ const LIKE_ETCD = {
   'populate--': true,
 };
 
-/** Marks what `adapt` has added to a word. No text that was decoded from UTF-8 contains it. */
+/**
+ * The character with which `adapt` marks the place where it has changed a word. It is a lone
+ * surrogate, so it cannot occur in text that was decoded from UTF-8.
+ */
 const MARK = '\uDC00';
 
 /**
  * Parses the words of a command line with the parser of yargs. The rest of yargs is loaded only for
- * help and completion, because it would double the time that a command takes.
+ * help and completion, because loading it would double the time that a command takes.
  *
  * @throws ConfigError
  */
 export function parseCommandLine(words: readonly string[], syntax: Syntax): CommandLine {
   const { maxOwnArgs = words.length } = syntax;
-  // Flags must not be parsed after `maxOwnArgs` arguments, but yargs can stop only at the first
-  // argument. So we parse one more word at a time until there are that many arguments.
+  // Flags must not be parsed after `maxOwnArgs` arguments, but yargs can only be told to stop at
+  // the first argument. So we parse longer and longer prefixes of the command line, until a prefix
+  // contains `maxOwnArgs` arguments.
   for (let count = maxOwnArgs; count < words.length; count++) {
     const line = parseWords(words.slice(0, count), syntax);
     if (line?.args.length === maxOwnArgs) {
@@ -103,20 +111,21 @@ function parseWords(words: readonly string[], syntax: Syntax): CommandLine | nul
 }
 
 /**
- * Rewrites a word from Go's flag syntax into a form that yargs parses in the same way. If the word
- * turns out not to be a flag, such as `-x` in `--password -x`, `restore` undoes the rewrite.
+ * Rewrites a word so that yargs parses it as Go's flag parser would parse the original word. If the
+ * word turns out not to be a flag, such as `-x` in `--password -x`, `restore` undoes the rewrite.
  */
 function adapt(word: string, syntax: Syntax): string {
   if (!word.startsWith('-') || word === '-' || word === '--') return word;
   const isBoolean = isBooleanFlag(word, syntax);
   // Give a bare boolean flag a placeholder value, so that it does not take the next word as its
-  // value. Otherwise `get --prefix true` would lose its key.
+  // value. Otherwise, in `get --prefix true`, the key `true` would become the value of --prefix.
   if (isBoolean && !word.includes('=')) return `${word}=${MARK}`;
   if (isBoolean !== undefined) return word;
   // The value of a short flag needs no `=`, as in `-wjson`.
   const short = word.slice(0, 2);
   if (isBooleanFlag(short, syntax) === false) return `${short}=${MARK}${word.slice(2)}`;
-  // Turn an unknown flag into an argument that starts with MARK, which `parseWords` reports.
+  // Turn an unknown flag into an argument that starts with MARK. `parseWords` reports such an
+  // argument as an unknown flag.
   return MARK + word;
 }
 

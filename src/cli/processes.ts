@@ -5,8 +5,9 @@ import { constants } from 'node:os';
 import { addressToBind } from '../net/listener.js';
 
 /**
- * Returns a signal that is aborted on SIGINT, SIGTERM, SIGHUP, and Ctrl-Break on Windows, so that a
- * command can release its resources before it exits. The abort reason is the name of the signal.
+ * Returns an AbortSignal that fires when the process receives SIGINT, SIGTERM, SIGHUP or SIGBREAK
+ * (Ctrl-Break on Windows), so that a command can release its resources before it exits. The abort
+ * reason is the name of the received signal, such as `SIGINT`.
  */
 export function interruption(onEach?: (signal: NodeJS.Signals) => void): AbortSignal {
   const interrupt = new AbortController();
@@ -19,7 +20,10 @@ export function interruption(onEach?: (signal: NodeJS.Signals) => void): AbortSi
   return interrupt.signal;
 }
 
-/** Rejects with the system's error if a process could not listen there. */
+/**
+ * Checks that a process can listen on this host and port. Rejects with the system's error if it
+ * cannot.
+ */
 export async function requireFreePort(host: string, port: number): Promise<void> {
   const server = createServer().listen({ port, host: await addressToBind(host) });
   await once(server, 'listening');
@@ -27,9 +31,9 @@ export async function requireFreePort(host: string, port: number): Promise<void>
 }
 
 /**
- * Starts the user's program, which shares our stdout and stderr.
+ * Starts the user's program, which shares the stdout and stderr of this process.
  *
- * @param environment additional variables
+ * @param environment variables to add to the environment that the program inherits
  */
 export function startProgram(
   [name = '', ...args]: readonly string[],
@@ -41,8 +45,9 @@ export function startProgram(
 }
 
 /**
- * Resolves to the exit code, or 128 plus the number of a signal, as in shells. Rejects with the
- * system's error if the program cannot be started.
+ * Resolves to the program's exit code. If a signal terminated the program, the result is 128 plus
+ * the signal number, as in shells. Rejects with the system's error if the program cannot be
+ * started.
  */
 export async function waitForExit(program: ChildProcess): Promise<number> {
   await once(program, 'close');

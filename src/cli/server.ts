@@ -69,8 +69,8 @@ export function parseServerFlags(words: readonly string[]): serverFlags.FlagText
 
 /** Runs `raftkv server`. Returns the exit code when the server has stopped. */
 export async function runServer(readFlags: () => serverFlags.FlagTexts): Promise<number> {
-  // SIGHUP reopens log files. It must not terminate a member that has no log files, or has not
-  // opened them yet.
+  // SIGHUP tells the member to reopen its log files. This empty handler keeps the signal from
+  // terminating a member that has no log files, or has not opened them yet.
   process.on('SIGHUP', () => undefined);
   releaseOutputFilesAtExit();
   tuneMalloc();
@@ -153,8 +153,8 @@ async function serve(
     aborted.abort();
   };
   let server: Server;
-  // This is called again each time the process rejoins the cluster as a new member, because the
-  // previous member may never have become ready.
+  // This is called again whenever the process replaces its member with a new one, for example after
+  // it rejoins the cluster. The old member may never have become ready.
   const reportReady = (): void =>
     void server.ready.then(() => {
       const { term, leaderId } = server.member.status();
@@ -175,8 +175,9 @@ async function serve(
         if (wasRemoved(error)) requestStop('removed');
         else exitWith(error, 'member failed, exiting');
       },
-      // A key may come from a pipe that never closes. Only a signal without a handler can interrupt
-      // that read, so the handlers are installed after the keys were read.
+      // A key file may be a pipe that never closes. A signal can interrupt reading from such a pipe
+      // only if the signal has no handler, so the handlers are installed after the keys have been
+      // read.
       onKeysRead: () => STOP_SIGNALS.forEach((signal) => process.on(signal, onSignal)),
       reload,
       onRejoined: reportReady,
@@ -211,9 +212,9 @@ async function serve(
 }
 
 /**
- * Returns the function that tells a systemd unit with `Type=notify` that the member is ready.
- * Node.js has no Unix datagram sockets, and by default systemd ignores other processes such as
- * `systemd-notify`. This process therefore calls libsystemd directly.
+ * Returns a function that tells systemd that the member is ready, as a unit with `Type=notify`
+ * requires. The function calls libsystemd directly, because Node.js has no Unix datagram sockets,
+ * and by default systemd ignores notifications from a helper process such as `systemd-notify`.
  *
  * @throws ConfigError if the library cannot be loaded, because systemd would wait forever
  */
@@ -240,13 +241,15 @@ function systemdNotifier(logger: Logger): () => void {
  * started, because V8 ignores the compile cache once a flag has changed.
  */
 function tuneGarbageCollector(): void {
-  // If a collection finds many requests in flight, V8 would treat their objects as long-lived, and
-  // allocate the objects of all later requests in the old generation.
+  // Without this flag, a garbage collection that finds many requests in flight would make V8 treat
+  // their objects as long-lived, and allocate the objects of all later requests in the old
+  // generation.
   setFlagsFromString('--no-allocation-site-pretenuring');
   // By default, V8 would let garbage grow beyond the memory limit of a small container.
   if (heapLimits().isContainerSmaller) return setFlagsFromString('--heap-growing-percent=30');
-  // Collects garbage when the heap has 2.5 times its size after the last full collection. With a
-  // heap limit of 2 GiB or more, V8 would wait for up to 4 times that size.
+  // Make V8 collect garbage when the heap has grown to 2.5 times the size that it had after the
+  // last full collection. By default, V8 allows up to 4 times that size if the heap limit is 2 GiB
+  // or more.
   if (getHeapStatistics().heap_size_limit >= 2 * 2 ** 30) {
     setFlagsFromString('--heap-growing-percent=150');
   }
@@ -265,15 +268,15 @@ const M_ARENA_MAX = -8;
 /** glibc returns allocations above this size to the system as soon as they are freed. */
 const MAX_KEPT_BLOCK_BYTES = 2 * 2 ** 20;
 /**
- * How much free memory glibc keeps at the end of an arena. With less, each large response causes
- * page faults.
+ * How much free memory glibc keeps at the end of an arena. With a smaller value, each large
+ * response would cause page faults.
  */
 const MAX_KEPT_END_BYTES = 8 * 2 ** 20;
 
 /**
- * Has most of the effect of `MALLOC_ARENA_MAX=1`. Threads that start later get no arenas of their
- * own, and the existing arenas do not retain LevelDB's large batches. Must be called before the
- * thread pool is used. See docs/decisions/0014.
+ * Configures glibc's malloc to use less memory, much as `MALLOC_ARENA_MAX=1` would. Threads that
+ * start later get no arenas of their own, and the existing arenas do not retain the memory of
+ * LevelDB's large batches. Must be called before the thread pool is used. See docs/decisions/0014.
  */
 function tuneMalloc(): void {
   const isTunedByUser = Object.entries(process.env).some(([name, value]) =>
@@ -292,19 +295,22 @@ function tuneMalloc(): void {
 }
 
 /**
- * The semi-space stops growing once it is larger than this. V8 grows it by doubling, so it ends up
- * at 8 MiB.
+ * The semi-space stops growing once it exceeds this size. V8 grows the semi-space by doubling it,
+ * so its final size is 8 MiB.
  */
 const LARGE_SEMI_SPACE_BYTES = 6 * 2 ** 20;
-/** If garbage collections are more than this far apart, a larger young generation saves no time. */
+/**
+ * If the time between garbage collections is longer than this, a larger young generation would save
+ * no time.
+ */
 const IDLE_COLLECTION_MS = 2_000;
 
 /**
- * Limits the semi-space like `--max-semi-space-size=8`. That flag cannot be set here, because V8
- * reads it only when the process starts. Below 8 MiB, the semi-space is allowed to grow only while
- * the member is busy, because V8 would otherwise double it for the objects created during startup.
- * On Node.js 20 this function does nothing, because the limit would cost too much speed there. See
- * docs/decisions/0014.
+ * Limits V8's semi-space to 8 MiB, as `--max-semi-space-size=8` would. That flag cannot be set
+ * here, because V8 reads it only when the process starts. Even below that limit, the semi-space may
+ * grow only while the member is busy. Otherwise the objects created during startup would cause V8
+ * to double it. On Node.js 20 this function does nothing, because the limit would slow the member
+ * down too much. See docs/decisions/0014.
  *
  * @returns a function to call when the member has started
  */
@@ -348,7 +354,8 @@ function wasRemoved(error: Error): boolean {
 }
 
 /**
- * The first of these signals starts a graceful shutdown, and a second one exits immediately. On
- * Windows they are Ctrl-C, Ctrl-Break, and the closing of the console.
+ * The signals that stop the member. When one arrives, the member shuts down gracefully. If another
+ * arrives during the shutdown, the process exits immediately. On Windows, they are caused by
+ * Ctrl-C, Ctrl-Break, and closing the console.
  */
 const STOP_SIGNALS = IS_WINDOWS ? ['SIGINT', 'SIGBREAK', 'SIGHUP'] : ['SIGTERM', 'SIGINT'];

@@ -22,8 +22,9 @@ import type { Answer, CallOptions, Login, Token } from './types.js';
 /** The backoff between attempts while no member has a leader. An election takes about a second. */
 const BACKOFF = { firstMs: 25, maxMs: 200 };
 /**
- * The budget for retries of calls that an overloaded member has refused. Each successful call earns
- * a fraction of a retry, so retries add at most that fraction to the load.
+ * The client has a budget for retrying calls that an overloaded member has refused. Each retry
+ * costs 1, and each successful call adds RETRIES_PER_SUCCESS to the budget. This limits the extra
+ * load from retries to that fraction of the successful calls.
  */
 const MAX_RETRY_BUDGET = 10;
 const RETRIES_PER_SUCCESS = 0.1;
@@ -53,12 +54,16 @@ interface Request<T> {
   readonly route: Route;
   readonly options: CallOptions;
   readonly isIdempotent: boolean;
-  /** Set after a failed attempt that the member may have executed. */
+  /**
+   * Set once an attempt has failed in such a way that the member may still have executed the
+   * request.
+   */
   maybeExecuted?: true;
   readonly deadline: number;
   /**
-   * Whether each attempt gets only part of the time. Set if another member can answer too, so that
-   * an unresponsive member does not use up the whole timeout.
+   * Whether each attempt may use only part of the call's remaining time. This is true if the call
+   * can be retried at another member, so that an unresponsive member does not use up the whole
+   * timeout.
    */
   readonly splitsTime: boolean;
   readonly send: (channel: Channel, call: ChannelCall) => Promise<T>;
@@ -77,10 +82,10 @@ export class Calls {
   ) {}
 
   /**
-   * Sends a request to the next endpoint, and then to the others as long as the failures are
-   * `retryable`. When all endpoints have failed, the call starts over if a member had no leader or
-   * `waitForReady` is set. After a `too many requests` error, it backs off before it tries the next
-   * endpoint. Rejects with ClientError.
+   * Sends a request to the next endpoint. As long as the attempts fail with `retryable` errors, it
+   * tries the other endpoints in turn. When all endpoints have failed, the call starts over if a
+   * member had no leader or if `waitForReady` is set. After a `too many requests` error, the call
+   * backs off before it tries the next endpoint. Rejects with ClientError.
    */
   async call<Message, Response>(
     method: Method<Message, Response>,
@@ -124,7 +129,10 @@ export class Calls {
     }
   }
 
-  /** Whether a call may be retried after a backoff. Retrying a refusal uses up retry budget. */
+  /**
+   * Returns whether a call may be retried after a backoff. A retry after a `too many requests`
+   * error is deducted from the retry budget.
+   */
   #takeRetry({ reason }: ClientError, waitForReady: boolean): boolean {
     if (reason !== 'TOO_MANY_REQUESTS') return waitForReady || reason === 'NO_LEADER';
     if (this.#retryBudget < 1) return false;
@@ -133,10 +141,12 @@ export class Calls {
   }
 
   /**
-   * Opens a stream to the next endpoint, and sends `first`. Resolves when the server ends it with
-   * status OK. Rejects with ClientError, or with the error that `onMessage` throws.
+   * Opens a stream to the next endpoint, and sends the message `first`. Resolves when the server
+   * ends the stream with status OK. Rejects with ClientError, or with the error that `onMessage`
+   * throws.
    *
-   * @param onOpen receives the stream. By default, the stream is half-closed
+   * @param onOpen is called with the stream after `first` has been sent. The default callback
+   *   half-closes the stream
    */
   stream(
     route: Route,
@@ -151,7 +161,10 @@ export class Calls {
     return this.#send({ route, options, isIdempotent: true, deadline, splitsTime: false, send }, 0);
   }
 
-  /** Makes as many attempts as there are endpoints. */
+  /**
+   * Tries the endpoints until an attempt succeeds. It makes at most as many attempts as there are
+   * endpoints.
+   */
   async #sendToAny<T>(request: Request<T>): Promise<T> {
     let failure: ClientError | undefined;
     for (let attempt = 0; attempt < this.endpoints.all.length; attempt++) {
@@ -159,7 +172,8 @@ export class Calls {
         return await this.#send(request, attempt);
       } catch (thrown) {
         if (!canRepeat(thrown) || thrown.reason === 'TOO_MANY_REQUESTS') throw thrown;
-        // Keep a "no leader" error, because it explains the failures of the other members.
+        // Do not replace a "no leader" error with a later error, because the lack of a leader also
+        // explains why the other members fail.
         if (failure?.reason !== 'NO_LEADER') failure = thrown;
         if (thrown.code === 'CLIENT_UNREACHABLE' || this.clock.now() >= request.deadline) break;
       }
@@ -213,14 +227,17 @@ export class Calls {
 /** Keeps one token for all calls of a client, because every member accepts the same token. */
 export class Authenticator {
   /**
-   * The current token, which resolves to undefined if authentication is disabled. Null if the next
-   * call has to authenticate first.
+   * A promise for the current token. It resolves to undefined if authentication is disabled. The
+   * field is null if the next call has to authenticate first.
    */
   #token: Promise<string | undefined> | null = null;
 
   constructor(private readonly login: Login | Token) {}
 
-  /** Concurrent callers share one authentication. Rejects with ClientError. */
+  /**
+   * Returns the token, and authenticates first if there is none. Concurrent callers share one
+   * authentication request. Rejects with ClientError.
+   */
   token(channel: Channel): Promise<string | undefined> {
     return (this.#token ??= this.#authenticate(channel));
   }
@@ -228,7 +245,7 @@ export class Authenticator {
   /**
    * Whether a call that failed with this error can succeed with a new token.
    *
-   * @param used the result of `token` for the call
+   * @param used the promise that `token()` returned for the failed call
    */
   canRenew(error: ClientError, used: Promise<string | undefined>): boolean {
     const isTokenError = hasReason(error, 'INVALID_AUTH_TOKEN', 'AUTH_OLD_REVISION', 'USER_EMPTY');
@@ -257,10 +274,14 @@ function canRepeat(thrown: unknown): thrown is ClientError {
   return thrown instanceof ClientError && thrown.retryable && thrown.code !== 'CLIENT_ABORTED';
 }
 
-/** Returns the error with `maybeApplied` set, for a call that some attempt may have applied. */
+/**
+ * Returns the error with `maybeApplied` set. This is used if one of a call's attempts may have
+ * applied the write.
+ */
 function asMaybeApplied(thrown: unknown): unknown {
   if (!(thrown instanceof ClientError)) return thrown;
-  // Copy the error, because calls that wait for the same login or connection share it.
+  // Copy the error, because the same error object is shared by all calls that wait for the same
+  // login or connection.
   const { code, message, cause } = thrown;
   return new ClientError(code, message, { ...thrown, cause, maybeApplied: true });
 }

@@ -15,11 +15,11 @@ export interface ChannelCall {
   readonly timeoutMs: number;
   readonly signal?: AbortSignal | undefined;
   /**
-   * Sends the metadata `hasleader: true`: the member fails the call, or ends the stream, while it
-   * has no leader.
+   * Whether to send the metadata `hasleader: true`. With this metadata, a member that has no leader
+   * fails the call or ends the stream.
    */
   readonly requireLeader?: boolean | undefined;
-  /** The token of the authenticated user (metadata `token`). */
+  /** The token of the authenticated user. It is sent in the metadata field `token`. */
   readonly token?: string | undefined;
 }
 
@@ -35,19 +35,19 @@ export interface ChannelStream {
 export interface ChannelStreamListener {
   onMessage(message: Buffer): void;
   /**
-   * `error` is null if the server ended the stream with status OK. Called at most once, and never
-   * after cancel().
+   * Called when the stream ends. `error` is null if the server ended the stream with status OK.
+   * This method is called at most once, and never after cancel().
    */
   onEnd(error: ChannelError | null): void;
 }
 
 /**
- * A connection to one member: gRPC over the network, or a local protocol to the member of an
- * embedded node. Both use the encoded protobuf messages of etcd's API, so the same client works
- * with both.
+ * A connection to one member. It uses either gRPC over the network or, for the member of an
+ * embedded node, a local protocol. Both kinds carry the encoded protobuf messages of etcd's API, so
+ * the same client works with both.
  */
 export interface Channel {
-  /** The name of the endpoint in errors. */
+  /** The name that errors use for this endpoint. */
   readonly endpoint: string;
   /** Whether a call can be sent without connecting first. */
   readonly isConnected: boolean;
@@ -55,10 +55,13 @@ export interface Channel {
    * Connects without sending a request. Rejects with ClientError CLIENT_UNREACHABLE or
    * CLIENT_ABORTED.
    *
-   * @param maxMs a slow lookup of the host name extends `timeoutMs` up to this time
+   * @param maxMs the time limit that applies instead of `timeoutMs` if the DNS lookup is slow
    */
   ready(timeoutMs: number, signal?: AbortSignal, maxMs?: number): Promise<void>;
-  /** Rejects with ChannelError, or with ClientError if the request was not sent. */
+  /**
+   * Sends a request and resolves to the response. Rejects with ChannelError if the call fails, or
+   * with ClientError if the request could not be sent at all.
+   */
   unary(call: ChannelCall, request: Uint8Array): Promise<Buffer>;
   /** Throws ClientError or ChannelError if the stream cannot be opened. */
   stream(call: ChannelCall, listener: ChannelStreamListener): ChannelStream;

@@ -29,9 +29,14 @@ import type {
   WatchRequestOptions,
 } from './types.js';
 
-/** A client for the etcd API. Every call ends, with a response or a ClientError. */
+/**
+ * A client for the etcd API. Every call eventually returns a response or fails with a ClientError.
+ */
 export abstract class Client {
-  /** Calls a method of a service in `proto`, such as `MaintenanceService.Defragment`. */
+  /**
+   * Calls a method of one of the gRPC services that `raftkv/etcd` exports, such as
+   * `MaintenanceService.Defragment`.
+   */
   abstract call<Request, Response>(
     method: Method<Request, Response>,
     request: Input<Request>,
@@ -84,7 +89,7 @@ export abstract class Client {
   /**
    * Creates a lease, which expires unless it is renewed. If the TTL is below the server's minimum,
    * the server uses the minimum instead.
-   * @param ID default: the server selects one
+   * @param ID the id of the new lease. By default, the server selects one
    */
   leaseGrant(ttlSeconds: number, ID = 0n, call?: CallOptions): Promise<Answer<LeaseGrantResponse>> {
     return this.call(LeaseService.LeaseGrant, { TTL: ttlSeconds, ID }, call);
@@ -103,14 +108,17 @@ export abstract class Client {
     return this.call(LeaseService.LeaseKeepAlive, { ID }, { isIdempotent: true, ...call });
   }
 
-  /** Lists the members as the answering member knows them. It works even without a leader. */
+  /**
+   * Returns the member list of the member that answers the call. This works even if the cluster has
+   * no leader.
+   */
   memberList(call?: CallOptions): Promise<MemberListResponse> {
     return this.call(ClusterService.MemberList, {}, { requireLeader: false, ...call });
   }
 
   /**
-   * The status of the member that answers. To query a particular member, use a client with only its
-   * endpoint.
+   * Returns the status of the member that answers the call. To query a particular member, use a
+   * client whose only endpoint is that member.
    */
   status(call?: CallOptions): Promise<StatusResponse> {
     return this.call(MaintenanceService.Status, {}, call);

@@ -20,7 +20,7 @@ import type {
 } from './types.js';
 import { ResumingWatcher } from './watcher.js';
 
-/** The options of every client. */
+/** The options that all kinds of clients accept. */
 export interface ClusterClientOptions {
   /** Timeout for connecting to one endpoint, in milliseconds. Default: 2000. */
   readonly dialTimeoutMs?: number;
@@ -63,14 +63,14 @@ export const CLUSTER_CLIENT: Rules<ClusterClientOptions> = {
   random: is.object,
 };
 
-/** A client that fails over to another member when one fails. */
+/** A client that switches to another member when the member that it uses fails. */
 export class ClusterClient extends Client {
   readonly #calls: Calls;
   readonly #closed = new AbortController();
 
   /**
-   * @param channels one per endpoint. The client closes them.
-   * @throws ClientError CLIENT_BAD_ENDPOINT if there is none
+   * @param channels one channel per endpoint. Closing the client closes these channels.
+   * @throws ClientError CLIENT_BAD_ENDPOINT if `channels` is empty
    * @internal
    */
   constructor(channels: readonly Channel[], options: ClusterClientOptions = {}) {
@@ -108,9 +108,10 @@ export class ClusterClient extends Client {
   }
 
   /**
-   * Calls a method with a stream of responses, such as `MaintenanceService.Snapshot`. `onResponse`
-   * must process each response synchronously, because there is no flow control. By default the call
-   * has no timeout. Rejects with ClientError, or with the error of `onResponse`.
+   * Calls a method that returns a stream of responses, such as `MaintenanceService.Snapshot`.
+   * `onResponse` must process each response synchronously, because there is no flow control. By
+   * default the call has no timeout. Rejects with ClientError, or with the error that `onResponse`
+   * throws.
    */
   async receive<Request, Response>(
     method: Method<Request, Response>,

@@ -5,13 +5,16 @@ import { Status } from '../rpc/status.js';
 import { type Channel, ChannelError } from './channel.js';
 import { ClientError, unreachable } from './errors.js';
 
-/** If an endpoint has not connected after this time, the client also connects to the next one. */
+/**
+ * If the client has not connected to an endpoint within this time, it tries the next endpoint in
+ * parallel.
+ */
 const NEXT_DIAL_MS = 200;
 /** The time limit for a connection attempt that is waiting for slow name servers. */
 const MAX_SLOW_DIAL_MS = 30_000;
 /**
- * How long the client prefers other endpoints after a failure, and how often it probes an endpoint
- * that is down.
+ * How long the client avoids an endpoint after that endpoint has failed. This is also the interval
+ * between probes of an endpoint that is down.
  */
 const AVOID_MS = 1_000;
 const NO_ANSWER: readonly number[] = [Status.UNAVAILABLE, Status.DEADLINE_EXCEEDED];
@@ -47,8 +50,8 @@ export class Endpoints {
   }
 
   /**
-   * Returns a connected endpoint, or connects one. Rejects with CLIENT_ABORTED or
-   * CLIENT_UNREACHABLE.
+   * Returns the endpoint for the next attempt, and connects to it first if necessary. Rejects with
+   * CLIENT_ABORTED or CLIENT_UNREACHABLE.
    */
   next(signal: AbortSignal | undefined, leftMs: number): Endpoint | Promise<Endpoint> {
     const turn = this.#turn++ % this.all.length;
@@ -119,8 +122,9 @@ export class Endpoints {
   }
 
   /**
-   * Marks an endpoint as up once it answers a request. An open connection is not enough, because a
-   * suspended process keeps its connections. An error response counts as an answer.
+   * Sends a request to an endpoint that is down, and marks the endpoint as up if it answers, even
+   * with an error. An open connection alone would prove nothing, because a suspended process keeps
+   * its connections open.
    */
   async #probe(endpoint: Endpoint): Promise<void> {
     this.#avoid(endpoint);
@@ -136,8 +140,9 @@ export class Endpoints {
 }
 
 /**
- * Throws the error for a call that could connect to no endpoint. If the call was aborted, that is
- * the abort error. Otherwise it is an error that lists the endpoints, grouped by why they failed.
+ * Throws the error for a call that could not connect to any endpoint. If the call was aborted, this
+ * function throws the abort error. Otherwise it throws an error that lists the endpoints, grouped
+ * by the reason why they failed.
  */
 function rethrow(failures: readonly ClientError[]): never {
   const other = failures.find(({ code }) => code !== 'CLIENT_UNREACHABLE');

@@ -36,8 +36,8 @@ export type ClientErrorCode =
   | 'CLIENT_BAD_ARGUMENT';
 
 /**
- * A call that did not succeed. Tell errors apart by `code` and `reason`. The message is meant for
- * humans, and is the server's own text where there is one.
+ * The error of a failed call. Use `code` and `reason` to tell errors apart. The message is meant
+ * for humans. If the server sent an error text, that text is the message.
  */
 export class ClientError extends RaftkvError {
   /** The kind of the failure. */
@@ -45,15 +45,15 @@ export class ClientError extends RaftkvError {
   /** Why the member refused the request, such as `PERMISSION_DENIED`. Null for other failures. */
   readonly reason: ClientErrorReason | null;
   /**
-   * The endpoint that the call tried last, as it was configured. If no endpoint could be reached,
-   * this lists all of them.
+   * The last endpoint that the call tried, written as in the client's options. If no endpoint could
+   * be reached, this lists all of them.
    */
   readonly endpoint: string;
   /** The call can be repeated safely and may succeed later. */
   readonly retryable: boolean;
   /**
-   * The write may have been applied despite the error. Unless the error is `retryable`, read the
-   * key to find out before you repeat the write.
+   * Whether the write may have been applied despite the error. If this is true and `retryable` is
+   * false, read the key before you repeat the write, to check whether it was applied.
    */
   readonly maybeApplied: boolean;
   /** The gRPC status code, if there was one. */
@@ -87,7 +87,10 @@ export function unreachable(endpoint: string, why: string): ClientError {
   return new ClientError('CLIENT_UNREACHABLE', why, { endpoint, retryable: true });
 }
 
-/** The error of a call that the caller aborted. `maybeApplied` means that a write had been sent. */
+/**
+ * Returns the error for a call that the caller aborted. `maybeApplied` is true if the call is a
+ * write and had already been sent.
+ */
 export function aborted(endpoint: string, signal?: AbortSignal, maybeApplied = false): ClientError {
   const message = signal ? 'the call was aborted' : 'the client is closed';
   const details = {
@@ -118,8 +121,8 @@ export function unlessAborted<T>(shared: Promise<T>, signal: AbortSignal | undef
 const STREAM_REFUSED = 'Stream refused by server';
 
 /**
- * The error messages which prove that a write was not executed. From their status code alone, the
- * client could not tell.
+ * Error messages that prove that a write was not executed. The client has to check the message,
+ * because the status code of these errors does not prove it.
  */
 const NOT_APPLIED = [
   EtcdError.noLeader,
@@ -148,7 +151,10 @@ export function hasReason(thrown: unknown, ...reasons: readonly ClientErrorReaso
   return thrown instanceof ClientError && thrown.reason !== null && reasons.includes(thrown.reason);
 }
 
-/** Returns a rejection handler that ignores a refusal for this reason, and rethrows the rest. */
+/**
+ * Returns a rejection handler that ignores a ClientError with the given `reason`, and rethrows all
+ * other errors.
+ */
 export function ignoreReason(reason: ClientErrorReason) {
   return (thrown: unknown): undefined => {
     if (!hasReason(thrown, reason)) throw thrown;
@@ -168,7 +174,7 @@ const UNKNOWN_SERVICE =
 
 /**
  * Converts the error of a gRPC call or stream to a ClientError. Rethrows any other kind of error,
- * because that is a bug or comes from the application.
+ * because such an error either indicates a bug or was thrown by the application.
  *
  * @param isWrite whether the request changes something and must not be applied twice
  */
@@ -205,7 +211,7 @@ function classify(status: number, text: string): ClientErrorCode {
     case Status.CANCELLED:
       return 'CLIENT_ABORTED';
     case Status.UNKNOWN:
-      // etcd's Lock and Election services return an exceeded deadline with this status.
+      // etcd's Lock and Election services report an exceeded deadline with the status UNKNOWN.
       if (text === 'context deadline exceeded') return 'CLIENT_TIMEOUT';
       // etcd sends this text if a lease renewal reaches a member that has just lost its leader.
       if (text === 'not a primary lessor') return 'CLIENT_UNAVAILABLE';

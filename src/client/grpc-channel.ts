@@ -15,12 +15,15 @@ import { aborted, CLIENT_PORT_HINT, ClientError, unlessAborted, unreachable } fr
 import { toGrpcTarget } from './grpc-resolver.js';
 import { createTlsSource, type TlsOptions } from './tls-options.js';
 
-/** etcd's servers close connections of clients that ping more often than every 5 s. */
+/**
+ * This is above 5 s because an etcd server closes the connection if a client pings more often than
+ * every 5 s.
+ */
 const KEEPALIVE_TIME_MS = 5_500;
 const KEEPALIVE_TIMEOUT_MS = 3_000;
 /**
- * The timeout of the call that finds out why a channel has failed. That call ends at once unless
- * this process is stalled.
+ * The timeout for the call that `#connectionError` makes to find out why connecting failed. That
+ * call returns immediately unless this process is stalled.
  */
 const CONNECTION_ERROR_MS = 2_000;
 /** How often a connection attempt checks whether it is still waiting for a DNS lookup. */
@@ -49,7 +52,7 @@ export class GrpcChannel implements Channel {
   readonly #closed = new AbortController();
 
   /**
-   * @param tls for https endpoints, and for endpoints without a scheme
+   * @param tls the TLS settings. They apply to https endpoints and to endpoints without a scheme
    * @throws ClientError CLIENT_BAD_ENDPOINT
    */
   constructor(
@@ -177,8 +180,9 @@ export class GrpcChannel implements Channel {
   }
 
   /**
-   * Finds out why the connection failed by making a call, because channels do not expose the reason
-   * but a failed call does. It calls Status, which has no side effects if it succeeds.
+   * Finds out why the connection failed. A gRPC channel does not expose the reason, but the error
+   * of a failed call does, so this method makes a call. It uses the Status RPC, which has no side
+   * effects in case the call succeeds.
    */
   async #connectionError(): Promise<string> {
     const call = { path: MaintenanceService.Status.path, timeoutMs: CONNECTION_ERROR_MS };
@@ -195,8 +199,8 @@ export class GrpcChannel implements Channel {
 const CANCELLED = new ChannelError(Status.CANCELLED, 'the call was cancelled before it was sent');
 
 /**
- * Cancels a call now and again a little later. grpc-js sends a call a few microtasks after its
- * creation, even if the call was cancelled in between.
+ * Cancels a call now and again a little later. The second cancellation is needed because grpc-js
+ * sends a call a few microtasks after creating it, even if the call was cancelled in between.
  */
 function cancelTwice(call: grpc.Call): void {
   call.cancel();
@@ -213,9 +217,9 @@ function createMetadata(call: ChannelCall): grpc.Metadata {
 /**
  * Parses `host:port`, with or without `http://` or `https://` in front.
  *
- * @returns the `target` in gRPC's syntax, the `host` without brackets, and whether the scheme
- *   selects TLS. `isSecure` is null without a scheme, in which case TLS is used if the client has
- *   TLS options
+ * @returns `target`, the address in gRPC's syntax; `host`, without the brackets of an IPv6 address;
+ *   and `isSecure`, which is true for https and false for http. If the endpoint has no scheme,
+ *   `isSecure` is null, and TLS is used if the client has TLS options
  * @throws ClientError CLIENT_BAD_ENDPOINT
  */
 function parseEndpoint(endpoint: string) {

@@ -3,7 +3,10 @@ import { experimental, Metadata, status } from '@grpc/grpc-js';
 import { resolveHost } from '../lib/names.js';
 
 const SCHEME = 'raftkv';
-/** The minimum time between two lookups. grpc-js asks for one after each failed connection. */
+/**
+ * The minimum time between two DNS lookups. grpc-js requests a new lookup after each failed
+ * connection attempt.
+ */
 const MIN_INTERVAL_MS = 1_000;
 
 /**

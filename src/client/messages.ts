@@ -85,24 +85,24 @@ export function deleteRequest(
   return { ...rest, key: keyOf(key), rangeEnd: keyOf(rangeEnd) };
 }
 
-/* The parts of a transaction, as in Go's clientv3. */
+/* Functions that build the parts of a transaction, modeled on Go's clientv3. */
 
-/** An operation of a transaction that reads a key or a range. */
+/** Returns an operation that reads a key or a range within a transaction. */
 export function opGet(key: Bytes, options?: GetRequestOptions): Input<RequestOp> {
   return { request: { case: 'requestRange', value: rangeRequest(key, options) } };
 }
 
-/** An operation of a transaction that writes a key. */
+/** Returns an operation that writes a key within a transaction. */
 export function opPut(key: Bytes, value: Bytes, options?: PutRequestOptions): Input<RequestOp> {
   return { request: { case: 'requestPut', value: putRequest(key, value, options) } };
 }
 
-/** An operation of a transaction that deletes a key or a range. */
+/** Returns an operation that deletes a key or a range within a transaction. */
 export function opDelete(key: Bytes, options?: DeleteRequestOptions): Input<RequestOp> {
   return { request: { case: 'requestDeleteRange', value: deleteRequest(key, options) } };
 }
 
-/** An operation of a transaction that is a transaction itself. */
+/** Returns an operation that runs a nested transaction within a transaction. */
 export function opTxn(txn: Txn): Input<RequestOp> {
   checkOptions('txn', txn, TXN);
   return { request: { case: 'requestTxn', value: txn } };
@@ -122,12 +122,12 @@ const RELATIONS = {
   '>': Compare_CompareResult.GREATER,
 };
 
-/** How a comparison relates the stored field to the expected one. */
+/** The operator that compares a field of a stored key with the expected value. */
 export type Relation = '=' | '!=' | '<' | '>';
 
 /**
- * Returns a comparison that holds if the field `target` of the key has this relation to `expected`.
- * Revisions of a key that does not exist are 0.
+ * Returns a transaction condition that compares the key's field `target` with `expected`, using the
+ * operator `relation`. If the key does not exist, its revisions count as 0.
  */
 export function compare(
   key: Bytes,
@@ -140,12 +140,18 @@ export function compare(
   return { key: keyOf(key), target: TARGETS[target], result: RELATIONS[relation], targetUnion };
 }
 
-/** The name of a value of an enum, such as `NOSPACE` for 1 in `AlarmType`. */
+/**
+ * Returns the name of an enum value. For example, the value 1 of `AlarmType` has the name
+ * `NOSPACE`.
+ */
 export function nameIn(values: Readonly<Record<string, number>>, value: number): string {
   return Object.keys(values).find((name) => values[name] === value) ?? String(value);
 }
 
-/** The result of `opGet` in the response of a transaction. */
+/**
+ * Returns the key-value pairs that an `opGet` operation read, given that operation's entry in the
+ * transaction's response.
+ */
 export function rangeResult(result: ResponseOp | undefined): readonly KeyValue[] {
   return result?.response?.case === 'responseRange' ? result.response.value.kvs : [];
 }

@@ -7,12 +7,15 @@ export function toBuffer(bytes: Bytes): Buffer {
     : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 }
 
-/** As `rangeEnd`, it means no upper bound. As both `key` and `rangeEnd`, it means all keys. */
+/**
+ * If `rangeEnd` is this byte, the range has no upper bound. If both `key` and `rangeEnd` are this
+ * byte, the range covers all keys.
+ */
 export const ZERO_BYTE = Buffer.of(0);
 
 /**
- * Returns the `rangeEnd` for all keys with this prefix by incrementing the last byte, like
- * clientv3's `GetPrefixRangeEnd`.
+ * Returns the `rangeEnd` that selects all keys with this prefix. Like clientv3's
+ * `GetPrefixRangeEnd`, it increments the last byte of the prefix.
  */
 export function prefixEnd(prefix: Bytes): Buffer {
   const end = Buffer.from(toBuffer(prefix));
@@ -36,8 +39,8 @@ export const FIRST_PAGE_KEYS = 100;
 const MAX_PAGE_KEYS = 10_000;
 
 /**
- * Returns how many keys to request for the next page, given that the previous request asked for
- * `keys` keys and returned `kvs`.
+ * Returns how many keys to request for the next page. `keys` is the number of keys that the
+ * previous request asked for, and `kvs` is what that request returned.
  */
 export function nextPageKeys(keys: number, kvs: readonly KeyValue[], most = MAX_PAGE_KEYS): number {
   const bytes = kvs.reduce((sum, { key, value }) => sum + key.length + value.length, 0);
@@ -45,14 +48,14 @@ export function nextPageKeys(keys: number, kvs: readonly KeyValue[], most = MAX_
   return bytes < SMALL_PAGE_BYTES ? Math.min(keys * 2, most) : keys;
 }
 
-/** What {@link pagesOf} needs of a client. */
+/** The part of a client that {@link pagesOf} needs. */
 export interface RangeReader {
   /** See {@link Client.get}. */
   get(key: Bytes, options: GetRequestOptions, call?: CallOptions): Promise<GetResponse>;
 }
 
 /**
- * Reads a range of any size in pages, ordered by key, and all at the same revision.
+ * Reads a range of any size page by page, in key order. All pages are read at the same revision.
  * @param maxPageKeys the largest number of keys per page
  */
 export async function* pagesOf(

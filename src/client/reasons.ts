@@ -1,8 +1,8 @@
 import { EtcdError } from '../rpc/status.js';
 
 /**
- * Why a member has refused a request. The etcd API sends only a gRPC status and a text, so the
- * client translates the text. docs/reference/errors.md lists the reasons.
+ * Why a member has refused a request. The etcd API sends only a gRPC status and an error message,
+ * so the client derives the reason from the message. docs/reference/errors.md lists the reasons.
  */
 export type ClientErrorReason =
   | 'AUTH_FAILED'
@@ -71,7 +71,7 @@ const REASONS = Object.keys(TEXTS) as readonly ClientErrorReason[];
 
 /**
  * Finds the reason in a member's error text. It matches substrings, because etcd adds a prefix to
- * some texts and an embedded member appends why it has no leader.
+ * some texts, and because an embedded member appends an explanation to its "no leader" error.
  */
 export function findReason(text: string): ClientErrorReason | null {
   return REASONS.find((reason) => text.includes(TEXTS[reason])) ?? null;

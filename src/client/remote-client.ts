@@ -6,7 +6,10 @@ import { TLS, type TlsOptions } from './tls-options.js';
 
 /** The options of {@link RemoteClient}. */
 export interface RemoteClientOptions extends ClusterClientOptions {
-  /** `host:port`, `http://host:port` or `https://host:port`, at least one. */
+  /**
+   * The addresses of one or more members, each as `host:port`, `http://host:port` or
+   * `https://host:port`.
+   */
   readonly endpoints: readonly string[];
   /** The TLS settings. They apply to https endpoints and to endpoints without a scheme. */
   readonly tls?: TlsOptions | null;

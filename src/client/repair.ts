@@ -34,7 +34,8 @@ export function planRepair(client: Client, login: RepairLogin): Promise<RepairRe
 
 /**
  * Repairs the cluster from the data of the member that answered `planRepair`. That member checks
- * again that the majority is lost. Resolves to the member's state once it runs in the new cluster.
+ * again that the majority is lost. Resolves to the member's state once the member is running in the
+ * repaired cluster, which has a new cluster id.
  */
 export async function executeRepair(
   client: Client,

@@ -1,4 +1,4 @@
-/* The restore of a backup into a running cluster, for `raftkv snapshot restore`. */
+/* Restores a backup into a running cluster. Used by `raftkv snapshot restore`. */
 import { type Clock, every } from '../lib/clock.js';
 import {
   type RestoreRequest,
@@ -10,11 +10,14 @@ import type { Client } from './client.js';
 import { ignoreReason } from './errors.js';
 
 /**
- * The size of one uploaded part. It is a multiple of the block size in src/kv/restore.ts, and
- * within every member's receive limit.
+ * The backup is uploaded in parts of this size. The size is a multiple of the block size in
+ * src/kv/restore.ts, and is below the limit that any member has on incoming messages.
  */
 export const PART_BYTES = 256 * 1024;
-/** The lease renewal interval, a fraction of the TTL in src/kv/restore.ts. */
+/**
+ * How often the client renews the lease that keeps the restore alive. This is a fraction of the
+ * lease's TTL, which is set in src/kv/restore.ts.
+ */
 const RENEWAL_MS = 5_000;
 const STEP_TIMEOUT_MS = 60_000;
 /** This timeout is long because the members read the backup three times in the last step. */
@@ -29,10 +32,10 @@ export interface ClusterRestore {
   readonly id: bigint;
   /** The name of the backup, for the audit log. */
   readonly backup: string;
-  /** The timeline id in the backup's name, if it is a scheduled backup. */
+  /** The timeline id that appears in the backup's name. Only scheduled backups have one. */
   readonly backupTimelineId?: bigint | undefined;
   readonly sizeBytes: number;
-  /** Returns PART_BYTES of the backup from `offset`, or fewer at the end. */
+  /** Reads PART_BYTES bytes of the backup, starting at `offset`. The last part may be shorter. */
   readonly read: (offset: number) => Promise<Buffer>;
   /**
    * Saves the cluster's current state before the backup replaces it. The cluster already refuses
@@ -42,11 +45,18 @@ export interface ClusterRestore {
   /** Called before the last step. An error before this call means that nothing was restored. */
   readonly onFinishing: () => void;
   readonly clock: Clock;
-  /** Cancels the restore, unless the last step has reached the cluster. */
+  /**
+   * Aborting this signal cancels the restore, unless the cluster has already received the request
+   * for the last step.
+   */
   readonly signal: AbortSignal;
 }
 
-/** Resolves to the new revision, or to null if restoring the backup enabled authentication. */
+/**
+ * Restores the backup, and resolves to the cluster's new revision. Resolves to null instead if the
+ * restored backup turned authentication on, because the client then gets no response with a
+ * revision.
+ */
 export async function restoreCluster(
   client: Client,
   restore: ClusterRestore,
@@ -60,8 +70,8 @@ export async function restoreCluster(
   let stopRenewing: (() => void) | undefined;
   try {
     await send({ step: Step.BEGIN, sizeBytes, backupTimelineId }, STEP_TIMEOUT_MS, signal);
-    // Ignore a failed renewal. If the lease is lost as a result, the next step of the restore fails
-    // and reports that.
+    // Ignore a failed renewal. If the lease expires as a result, the next step of the restore fails
+    // with an error.
     stopRenewing = every(
       clock,
       RENEWAL_MS,
@@ -73,8 +83,9 @@ export async function restoreCluster(
       await send({ step: Step.UPLOAD, offset, data }, STEP_TIMEOUT_MS, signal);
     }
     restore.onFinishing();
-    // The error USER_EMPTY shows that authentication is now enabled. Since the step BEGIN, only the
-    // restored backup can have enabled it, so this error means that the restore succeeded.
+    // The error USER_EMPTY shows that authentication is now enabled. It was disabled at the BEGIN
+    // step, and only restoring the backup can have enabled it since then. This error therefore
+    // means that the restore succeeded.
     const response = await send({ step: Step.FINISH }, FINISH_TIMEOUT_MS, signal).catch(
       ignoreReason('USER_EMPTY'),
     );

@@ -10,7 +10,7 @@ import { ClientError } from './errors.js';
 
 /**
  * The TLS settings of the client. Certificates and keys are given either as PEM data or as file
- * paths. By default, the client trusts the certificate authorities of Node.js.
+ * paths. By default, the client trusts the same certificate authorities as Node.js.
  */
 export interface TlsOptions {
   /** Trusted certificate authorities, as PEM. */
@@ -19,11 +19,14 @@ export interface TlsOptions {
   readonly cert?: string | Uint8Array;
   /** The private key of `cert`, as PEM. */
   readonly key?: string | Uint8Array;
-  /** `ca` as the path of a file. The client reads changed files before each connection. */
+  /**
+   * The path of a file to use instead of `ca`. Before each connection, the client reloads any TLS
+   * files that have changed.
+   */
   readonly caFile?: string;
-  /** `cert` as the path of a file. */
+  /** The path of a file to use instead of `cert`. */
   readonly certFile?: string;
-  /** `key` as the path of a file. */
+  /** The path of a file to use instead of `key`. */
   readonly keyFile?: string;
   /**
    * The host name that the certificates of members must contain. Default: the host of the endpoint.
@@ -45,9 +48,9 @@ export const TLS: Rules<TlsOptions> = {
 };
 
 /**
- * Returns a source of the certificates that these options specify. Files are opened at the first
- * connection.
- * @param names returns the name that error messages use for an option
+ * Returns a TlsSource that provides the certificates specified in `options`. Files are not opened
+ * until the first connection.
+ * @param names maps the name of an option to the name that error messages should show for it
  * @throws ClientError CLIENT_BAD_ENDPOINT
  */
 export function createTlsSource(

@@ -27,8 +27,8 @@ export interface CallOptions {
   /** Timeout of the whole call, in milliseconds. It includes connecting and repeated attempts. */
   readonly timeoutMs?: number | undefined;
   /**
-   * Repeats the call until its timeout while no endpoint can be connected. By default, the call
-   * fails at once in that case.
+   * If true and the client cannot connect to any endpoint, it keeps trying until the call times
+   * out. By default, the call fails at once in that case.
    */
   readonly waitForReady?: boolean;
   /**
@@ -81,8 +81,9 @@ export type PutRequestOptions = Omit<Input<PutRequest>, 'key' | 'value'>;
 export type DeleteRequestOptions = RangeEnd & Omit<Input<DeleteRangeRequest>, 'key' | 'rangeEnd'>;
 
 /**
- * Executes `success` if all comparisons are true, otherwise `failure`. Create the parts with
- * `compare`, `opPut` and others.
+ * A transaction. It executes the operations in `success` if all comparisons are true, and those in
+ * `failure` otherwise. Create comparisons with `compare`, and operations with functions such as
+ * `opPut`.
  */
 export type Txn = Input<TxnRequest>;
 /** The field of a key that a comparison uses. */
@@ -92,13 +93,15 @@ export type CompareTarget = NonNullable<Compare['targetUnion']>['case'];
 export interface WatchRequestOptions extends RangeEnd {
   /** The first revision to receive. 0 means the next revision. */
   readonly startRevision?: number;
-  /** Sets `prevKv` of the events. */
+  /** If true, each event includes the previous value of its key, in the field `prevKv`. */
   readonly prevKv?: boolean;
   /** Omits puts. */
   readonly noPut?: boolean;
   /** Omits deletions. */
   readonly noDelete?: boolean;
-  /** Returns a response without events from time to time, which reports the progress. */
+  /**
+   * If true, the watch reports its progress from time to time with a response that has no events.
+   */
   readonly progressNotify?: boolean;
   /** Ends the watch. */
   readonly signal?: AbortSignal;
@@ -124,22 +127,26 @@ export interface KeyValueEvent {
 export interface WatchResponse {
   /** The header has the member's current revision, which can be ahead of the events. */
   readonly header: ResponseHeader;
-  /** In the order of their revisions. */
+  /** The events, ordered by revision. */
   readonly events: readonly KeyValueEvent[];
 }
 
 /**
- * A watch that resumes at another member, after the last received revision, when its member fails
- * or loses its leader. No event is lost or repeated. Iterate it only once. The iteration ends when
- * close() is called or the signal is aborted. It throws ClientError CLIENT_COMPACTED (with
- * `compactRevision`) if the next revision was compacted, and CLIENT_REJECTED if the server rejects
- * the watch.
+ * A watch that survives failures. If the member that serves it fails or loses its leader, the watch
+ * resumes on another member, after the last revision that it received. No event is lost or
+ * repeated.
+ *
+ * A watcher can be iterated only once. The iteration ends when close() is called or the signal is
+ * aborted. The iteration throws a ClientError with the code CLIENT_COMPACTED (and the field
+ * `compactRevision`) if the next revision was compacted, or with the code CLIENT_REJECTED if the
+ * server rejects the watch.
  */
 export interface Watcher extends AsyncIterable<WatchResponse> {
   /** Resolves with the current revision when the server has created the watch. */
   readonly created: Promise<number>;
   /**
-   * Requests a response without events. A server ignores this while the watch is catching up.
+   * Asks the server to report the progress of the watch with a response that has no events. The
+   * server ignores the request while the watch is catching up.
    */
   requestProgress(): void;
   /** Ends the iteration at once, and discards unread responses. */
@@ -150,7 +157,7 @@ export interface Watcher extends AsyncIterable<WatchResponse> {
 export interface Login {
   /** The name of the user. */
   readonly username: string;
-  /** Sent to the cluster for each new token, so use TLS. */
+  /** The password. The client sends it to the cluster whenever it needs a new token, so use TLS. */
   readonly password: string;
 }
 

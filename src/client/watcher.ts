@@ -35,13 +35,13 @@ const PROGRESS_REQUEST = Watch.request.encode({
 const BACKOFF = { firstMs: 50, maxMs: 1_000 };
 /**
  * The limit on the total size of unread responses. If it is exceeded, the watcher closes the
- * stream, and opens a new one only after the application has read all of them.
+ * stream, and opens a new stream only after the application has read all of these responses.
  */
 const MAX_UNREAD_BYTES = 4 * 1024 * 1024;
 /** The memory overhead of a response, in addition to its message. */
 const RESPONSE_BYTES = 1_000;
 
-/** The stream was closed because of MAX_UNREAD_BYTES. */
+/** Thrown to close the stream when the unread responses exceed MAX_UNREAD_BYTES. */
 const PAUSED = new Error('the application reads too slowly');
 
 /**
@@ -58,14 +58,16 @@ export class ResumingWatcher implements Watcher {
   readonly #over = new AbortController();
   readonly #changed = new Condition();
   #stream: ChannelStream | null = null;
-  /** The number of failures since a member last created the watch. */
+  /**
+   * The number of streams that have failed or ended since the watch was last created successfully.
+   */
   #failures = 0;
   /**
    * The first revision that has not been received yet. 0 means that the watch has not started, and
    * will start after the cluster's current revision.
    */
   #nextRevision: number;
-  /** The events of a revision whose remaining events have not arrived yet. */
+  /** If a revision has arrived only in part, this holds the events received for it so far. */
   #partial: KeyValueEvent[] = [];
   #unread: { readonly response: WatchResponse; readonly bytes: number }[] = [];
   #unreadBytes = 0;
@@ -155,7 +157,7 @@ export class ResumingWatcher implements Watcher {
     }
   }
 
-  /** Receives from one member until the stream ends. */
+  /** Opens a stream to one member, and handles its responses until the stream ends. */
   #follow(): Promise<void> {
     this.#partial = [];
     const value = { ...this.#request, startRevision: this.#nextRevision };
@@ -206,9 +208,11 @@ export class ResumingWatcher implements Watcher {
   }
 
   /**
-   * @param isRequested whether the client asked for this notification. etcd before 3.4.25 sends
-   *   requested notifications too early, so they do not advance the revision at which the watch
-   *   resumes
+   * Handles a progress notification. A notification that the client has requested does not advance
+   * the revision at which the watch resumes, because etcd before 3.4.25 sends such notifications
+   * too early.
+   *
+   * @param isRequested whether the client asked for this notification
    */
   #onProgress(header: ResponseHeader, isRequested: boolean): void {
     // Ignore the notification if a revision has arrived only in part, or if the member is behind
@@ -218,7 +222,7 @@ export class ResumingWatcher implements Watcher {
     if (isRequested || this.options.progressNotify) this.#deliver({ header, events: [] }, 0);
   }
 
-  /** @throws PAUSED */
+  /** @throws PAUSED if the unread responses now exceed MAX_UNREAD_BYTES */
   #deliver(response: WatchResponse, bytes: number): void {
     this.#unread.push({ response, bytes: bytes + RESPONSE_BYTES });
     this.#unreadBytes += bytes + RESPONSE_BYTES;

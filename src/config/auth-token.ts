@@ -28,7 +28,10 @@ export interface JwtPlan {
   readonly signMethod: SignMethod;
   /** Path of a PEM file with a public key or a certificate. */
   readonly publicKey: string | null;
-  /** Path of a PEM file. For HS256, HS384 and HS512, the file contains the secret itself. */
+  /**
+   * Path of a PEM file with the private key. For HS256, HS384 and HS512, the file contains the
+   * shared secret instead, and is not in PEM format.
+   */
   readonly privateKey: string | null;
   readonly ttlMs: number;
   /** The names of unknown options. They are reported in a warning. */
@@ -42,7 +45,10 @@ const KNOWN = ['sign-method', 'pub-key', 'priv-key', 'ttl'];
 /** The TTL is at least one second, because a token's expiry time is stored in whole seconds. */
 const TTL = duration(1_000, 10 * 366 * DAY);
 
-/** `simple`, or etcd's `jwt,pub-key=PATH,priv-key=PATH,sign-method=RS256,ttl=5m`. */
+/**
+ * Parses `--auth-token`. As in etcd, the value is either `simple` or has the form
+ * `jwt,pub-key=PATH,priv-key=PATH,sign-method=RS256,ttl=5m`.
+ */
 export const authToken: Kind<AuthTokenPlan> = {
   label: 'simple|jwt,sign-method=NAME,pub-key=PATH,priv-key=PATH,ttl=5m',
   parse(given, option) {

@@ -57,7 +57,10 @@ export async function gatherOptions(
   return { given, warnings, configFile: path };
 }
 
-/** @param stderrIsTerminal selects the default of --log-format. @throws ConfigError */
+/**
+ * @param stderrIsTerminal whether stderr is a terminal. This decides the default of `--log-format`.
+ * @throws ConfigError
+ */
 export function resolveOptions(
   { given, warnings }: GatheredOptions,
   stderrIsTerminal: boolean,
@@ -67,10 +70,11 @@ export function resolveOptions(
 }
 
 /**
- * Returns a function that reads `--join` and `--voters` again, so that the configuration file can
- * change without a restart. While the file is unusable, the previous values remain in use.
+ * Returns a function that reads `--join` and `--voters` again, so that they can be changed in the
+ * configuration file without a restart. While the file is unusable, the previous values remain in
+ * use.
  *
- * @param gather repeats `gatherOptions`
+ * @param gather a function that calls `gatherOptions` again
  */
 export function reloadingReplicaOptions(
   configFile: string,
@@ -117,8 +121,8 @@ function resolve(
 }
 
 /**
- * Options of an embedded node: lists are arrays, members are an object with a URL for each name,
- * durations are in milliseconds.
+ * The options of an embedded node. Lists are given as arrays, and durations in milliseconds. A list
+ * of members is given as an object that maps each member's name to its URL.
  */
 export type GivenByProgram = Readonly<Partial<Record<OptionKey, unknown>>>;
 
@@ -134,7 +138,8 @@ export function programConfig(
   program: ProgramValues = {},
 ): LoadedConfig {
   const names = mapOptions(({ key }) => formatName(key));
-  // Pass empty lists on directly, because the text of a flag cannot express an empty list of URLs.
+  // Empty lists are not converted to text and parsed, because the text of a flag cannot express an
+  // empty list of URLs.
   const emptyLists = Object.fromEntries(
     Object.entries(given).filter(([, value]) => Array.isArray(value) && value.length === 0),
   );
@@ -164,14 +169,15 @@ function asText(value: unknown, label: string, name: string): string {
 export interface EffectiveOption {
   readonly flag: string;
   /**
-   * The value as flag text. Null if the default depends on the situation, as described in the help.
+   * The value as it would be written on the command line. It is null if the option was not given
+   * and has no fixed default. The help describes what applies in that case.
    */
   readonly value: string | null;
   /** For example `--name`, `RAFTKV_NAME`, `n1.yaml:4: name` or `default`. */
   readonly source: string;
 }
 
-/** Returns all options in the order of the help. */
+/** Returns all options, in the order in which `--help` lists them. */
 export function effectiveOptions(
   { given }: GatheredOptions,
   config: ServerConfig,
@@ -179,8 +185,9 @@ export function effectiveOptions(
   return optionList.map(({ key, flag, defaultText }) => {
     const found = given.get(flag);
     if (found !== undefined) return { flag, value: found.text, source: found.place };
-    // Omit the options of the backup schedule if there is no backup location. The output can be
-    // used as a configuration file, which would be rejected if it had them.
+    // Omit the options of the backup schedule if `--backup-dir` is not set. The output can be used
+    // as a configuration file, and a file that sets these options without `--backup-dir` is
+    // rejected.
     const isOmitted = config.backups === null && SCHEDULE_KEYS.some((other) => other === key);
     const value = isOmitted ? null : (derivedValue(key, config) ?? defaultText);
     return { flag, value, source: 'default' };

@@ -6,13 +6,13 @@ import { MAX_PASSWORD_BYTES } from '../lib/limits.js';
 import { ConfigError } from './errors.js';
 
 /**
- * Returns `path` or, if the member may not read that file, the copy that systemd has made of it. A
- * private key can thus be readable only by root, and the same configuration still works both inside
- * and outside the systemd unit.
+ * Returns `path` if the member may read that file. Otherwise, returns the path of the copy that
+ * systemd has made of the file, if there is one. This allows a private key to be readable only by
+ * root, while the same configuration works both inside and outside the systemd unit.
  *
  * The copy is a systemd credential whose name is the path with each `/` replaced by `_`.
- * `LoadCredential=etc_raftkv:/etc/raftkv` gives such names to all files below that directory. A
- * copy does not change until the next start, so it must not be used for a revocation list.
+ * `LoadCredential=etc_raftkv:/etc/raftkv` gives such names to all files below `/etc/raftkv`. A copy
+ * does not change until the unit is restarted, so a revocation list must not be read from a copy.
  */
 export function readablePath(path: string): string {
   const directory = process.env['CREDENTIALS_DIRECTORY'];
@@ -21,7 +21,12 @@ export function readablePath(path: string): string {
   return existsSync(copy) ? copy : path;
 }
 
-/** Reads a file that may be secret. @param shown its name in errors. @throws ConfigError */
+/**
+ * Reads a file that may contain a secret.
+ *
+ * @param shown the name that error messages use for the file
+ * @throws ConfigError
+ */
 export function readCredential(path: string, shown: string): Buffer {
   try {
     return readFileSync(readablePath(path));
@@ -30,7 +35,12 @@ export function readCredential(path: string, shown: string): Buffer {
   }
 }
 
-/** Reads `--initial-root-password-file`. Null without the option. @throws ConfigError */
+/**
+ * Reads the password from the file that `--initial-root-password-file` names. Returns null if the
+ * option is not set.
+ *
+ * @throws ConfigError
+ */
 export function readRootPassword(path: string | null): string | null {
   if (path === null) return null;
   const shown = `--initial-root-password-file ${path}`;

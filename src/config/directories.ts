@@ -14,7 +14,7 @@ export function listDirectories({ dataDir, walDir }: Directories): string[] {
 
 const NOT_WRITABLE = 'is not writable for this user; change its owner';
 
-/** The explanations for the error codes of the system. */
+/** The explanation to show for each error code of the operating system. */
 const PROBLEMS: Readonly<Record<string, string>> = {
   EEXIST: 'is a file; use a directory, or remove the file',
   ENOTDIR: 'cannot be created because a parent is a file; use another directory',

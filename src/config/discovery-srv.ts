@@ -13,10 +13,10 @@ class DiscoveryError extends RaftkvError {
 type GivenOptions = GatheredOptions['given'];
 
 /**
- * With `--discovery-srv`, looks up the members in DNS and adds them as `--initial-cluster`. A
- * member with data does not need DNS.
+ * If `--discovery-srv` is set, looks up the members in DNS and adds them to the options as the
+ * value of `--initial-cluster`. The lookup is skipped if this member already has data.
  *
- * @param hasData whether a data directory contains a member
+ * @param hasData returns whether the given data directory contains a member's data
  * @throws DiscoveryError, ConfigError
  */
 export async function withDiscovered(

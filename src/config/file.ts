@@ -31,13 +31,13 @@ const SAFETY_WORDS = new RegExp(
   'i',
 );
 
-/** One key of the file, outside or inside of a section. */
+/** One key of the file, either at the top level or inside a section. */
 interface Entry {
   readonly flag: string;
   readonly value: unknown;
   /** The file, the line and the key. */
   readonly place: string;
-  /** The section and the key, as they are written. */
+  /** The key as it is written in the file, preceded by the name of its section if it is in one. */
   readonly key: string;
 }
 
@@ -121,7 +121,10 @@ function readEntries(path: string): Entry[] {
   });
 }
 
-/** Translates a value in YAML 1.1 notation, which etcd reads, to the syntax of a flag. */
+/**
+ * Converts a value from the notation of YAML 1.1 to that of a flag. etcd reads its configuration
+ * file as YAML 1.1, where `yes` means true, for example.
+ */
 function scalarText(flag: string, text: string): string {
   if (/^(~|null|Null|NULL)$/.test(text)) return '';
   if (isBooleanFlag(flag) === true) {
@@ -140,8 +143,9 @@ function asText(flag: string, value: unknown, place: string): string {
   if (flag === 'initial-cluster') {
     return entries.flatMap(([name, urls]) => [urls].flat().map((url) => `${name}=${url}`)).join();
   }
-  // A map for an unknown key is allowed. etcd's sample file has such sections for features that
-  // raftkv lacks. If nothing in the section is enabled, the result is empty, which means "not set".
+  // The value may be a map if the key is not a raftkv option, because etcd's sample file has such
+  // sections for features that raftkv lacks. If nothing in the section is enabled, the result is
+  // the empty string, which means "not set".
   if (findOption(flag) === undefined) {
     return entries.flatMap(([, inner]) => (inner === 'false' ? [] : inner)).join('');
   }

@@ -9,7 +9,7 @@ import { isUnsupportedBoolean } from './unsupported.js';
 export interface GatheredOptions {
   readonly configFile?: string | undefined;
   readonly given: ReadonlyMap<string, Given>;
-  /** One line each. */
+  /** Each warning is a single line of text. */
   readonly warnings: readonly string[];
 }
 
@@ -17,7 +17,7 @@ export interface GatheredOptions {
 const FLAGS_WITHOUT_OPTION = ['config-file', 'feature-gates'];
 export const FLAGS = [...FLAGS_WITHOUT_OPTION, ...optionFlags];
 
-/** The flags of a command line, with the names that the user has typed. */
+/** The flags of a command line. Each name is spelled as the user typed it. */
 export type FlagTexts = readonly (readonly [name: string, text: string])[];
 
 /** Returns whether the flag is a boolean, or undefined if `raftkv server` has no such flag. */
@@ -34,9 +34,10 @@ export function etcdVariables({ given }: GatheredOptions): string[] {
 }
 
 /**
- * Variables that are not server options and are ignored. They belong to the command-line client,
- * are set by Kubernetes for a Service named raftkv or etcd, come from etcd's images, or are set by
- * `watch` and `lock` for the program that they run.
+ * Environment variables that are ignored because they are not server options. They are the
+ * variables of the command-line client, those that Kubernetes sets for a Service named raftkv or
+ * etcd, those in etcd's container images, and those that the commands `watch` and `lock` pass to
+ * the program that they run.
  */
 const OTHER_VARIABLES = [
   /^RAFTKV_(ENDPOINTS|DIAL_TIMEOUT|COMMAND_TIMEOUT|WRITE_OUT|HEX|WATCH_.*)$/,

@@ -24,7 +24,10 @@ export function parseGoDuration(text: string): number | null {
   return text.startsWith('-') ? -totalMs : totalMs;
 }
 
-/** Formats 0 or more milliseconds in Go's notation, exact to the nanosecond: `1.474133ms`. */
+/**
+ * Formats a duration in Go's notation with nanosecond precision, for example as `1.474133ms`. `ms`
+ * must not be negative.
+ */
 export function formatGoDuration(ms: number): string {
   const nanoseconds = Math.round(ms * 1e6);
   if (nanoseconds === 0) return '0s';
@@ -38,7 +41,10 @@ export function formatGoDuration(ms: number): string {
   return hours === 0 ? `${minutes}m${seconds}` : `${hours}h${minutes % 60}m${seconds}`;
 }
 
-/** Hexadecimal, binary, octal or decimal. Underscores are permitted between digits: `1_000`. */
+/**
+ * Matches a hexadecimal, binary, octal or decimal integer. Underscores are permitted between
+ * digits, as in `1_000`.
+ */
 const INTEGER = /^[+-]?(0x(_?[\da-f])+|0b(_?[01])+|0o?(_?[0-7])+|0|[1-9](_?\d)*)$/i;
 
 /**

@@ -6,9 +6,10 @@ import { ConfigError } from './errors.js';
 const MIB = 2 ** 20;
 
 /**
- * The fraction of V8's old generation, after subtracting PROGRAM_MIB, that keys and leases may use.
- * The rest is needed as headroom: deleting all keys in one request takes as much memory again as
- * the keys themselves, and a snapshot is loaded while the old keys are still in memory.
+ * Keys and leases may use this fraction of what remains of V8's old generation after subtracting
+ * PROGRAM_MIB. The rest is needed as headroom for two reasons: deleting all keys in one request
+ * doubles the memory that they need, and a snapshot is loaded while the old keys are still in
+ * memory.
  */
 const KEY_MEMORY_PART = 0.4;
 /** The fraction of the old generation that the member may use on behalf of its clients. */
@@ -21,19 +22,19 @@ const CONNECTIONS_PER_MIB = 16;
 /** The part of the old generation that raftkv itself needs, before it holds any data. */
 const PROGRAM_MIB = 16;
 /**
- * The default of `--max-semi-space-size` in Node.js 20 and 22. The default in Node.js 24 is larger,
- * but still small compared with its default heap.
+ * The default of `--max-semi-space-size` in Node.js 20 and 22. Node.js 24 has a larger default, but
+ * the difference is small compared with the default heap size of that version.
  */
 const SEMI_SPACE_MIB = 16;
 
 /** The minimum memory for a container or a systemd unit. Workloads with large values need more. */
 export const MIN_CONTAINER_BYTES = 256 * MIB;
-/** What a member needs besides its old generation while clients write large values. */
+/** The memory that a member needs outside V8's old generation when clients write large values. */
 const OUTSIDE_HEAP_MIB = 300;
 /**
- * The fraction of the container's memory, after subtracting OUTSIDE_HEAP_MIB, that the old
- * generation may use. The rest is left for buffers, caches and garbage, which grow with the old
- * generation.
+ * The old generation may use this fraction of what remains of the container's memory after
+ * subtracting OUTSIDE_HEAP_MIB. The rest is left for buffers, caches and garbage, all of which grow
+ * as the old generation grows.
  */
 const HEAP_PART = 0.6;
 /** The old generation may always use at least this fraction of the container's memory. */
@@ -54,7 +55,7 @@ export function heapLimits(containerBytes = containerLimit(), heapMib = oldGener
     keyBytes: Math.floor(KEY_MEMORY_PART * (mib - PROGRAM_MIB) * MIB),
     clientBytes: Math.floor(CLIENT_MEMORY_PART * mib * MIB),
     connections: Math.floor(CONNECTIONS_PER_MIB * mib),
-    /** The factor for the limits of caches and queues, at most 1. */
+    /** The size limits of caches and queues are multiplied by this factor, which is at most 1. */
     bufferScale: Math.min(1, containerMib / FULL_BUFFERS_MIB),
     /** Whether the container runs out of memory before V8 considers its heap full. */
     isContainerSmaller: restMib < heapMib,
@@ -62,9 +63,9 @@ export function heapLimits(containerBytes = containerLimit(), heapMib = oldGener
 }
 
 /**
- * A member still loads its keys if they need up to this multiple of the memory limit for keys. The
- * NOSPACE alarm is raised only after the limit is exceeded, so data and backups can be above the
- * limit, and a member with the same heap must still be able to load them.
+ * A member may load keys that need up to this many times the memory limit for keys. The NOSPACE
+ * alarm is raised only after that limit has been exceeded, so the keys in a data directory or a
+ * backup can be above the limit. A member with the same heap size must still be able to load them.
  */
 export const MEMORY_TOLERANCE = 1.5;
 
@@ -85,7 +86,10 @@ export function requireHeapFor(memoryBytes: number): void {
   );
 }
 
-/** With less memory, Node.js may choose a smaller semi-space than SEMI_SPACE_MIB by itself. */
+/**
+ * If less memory than this is available, Node.js may already choose a semi-space that is smaller
+ * than SEMI_SPACE_MIB, so `threadLimits` sets no limit.
+ */
 const LARGE_MACHINE_BYTES = 4096 * MIB;
 
 /**
@@ -97,7 +101,7 @@ export function threadLimits(): ResourceLimits {
   return isLarge ? { maxYoungGenerationSizeMb: 3 * SEMI_SPACE_MIB } : {};
 }
 
-/** The limit of the cgroup of this process, in bytes. Infinity if there is none. */
+/** Returns the memory limit of this process's cgroup in bytes, or Infinity if there is no limit. */
 export function containerLimit(): number {
   return process.constrainedMemory() || Infinity;
 }

@@ -10,8 +10,8 @@ export interface InitialMember {
 }
 
 /**
- * Parses `n1=http://h1:2380,n2=http://h2:2380`. A member with several peer URLs has an entry for
- * each.
+ * Parses a list such as `n1=http://h1:2380,n2=http://h2:2380`. A member with several peer URLs
+ * appears in the list once for each URL.
  *
  * @throws ConfigError
  */
@@ -68,7 +68,7 @@ function hashToId(data: string | Buffer): bigint {
   return createHash('sha1').update(data).digest().readBigUInt64BE();
 }
 
-/** Returns the members in ascending order of their ids. */
+/** Derives the cluster id and the member ids. The returned members are in ascending order of id. */
 export function identifyCluster(
   members: readonly InitialMember[],
   clusterToken: string,

@@ -3,13 +3,13 @@
  * `given`, or the empty string if no name is similar enough.
  */
 export function didYouMean(given: string, known: Iterable<string>, prefix = ''): string {
-  // Up to a third of the letters may differ. A lower limit misses typos, a higher one gives wrong
-  // suggestions.
+  // Up to a third of the letters may differ. A lower limit would miss typos, and a higher limit
+  // would give wrong suggestions.
   let best = Math.max(2, Math.floor(given.length / 3)) + 1;
   let advice = '';
   for (const name of known) {
-    // For a short name, require the same first letter, because two changes turn a word of three
-    // letters into almost any other.
+    // If `given` is short, suggest only names that start with the same letter, because two edits
+    // can turn a three-letter word into almost any other three-letter word.
     if (given.length <= 3 && given[0] !== name[0]) continue;
     const distance = editDistance(given, name);
     if (distance < best) {

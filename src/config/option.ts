@@ -6,7 +6,7 @@ import { type InitialMember, parseInitialCluster } from './initial-cluster.js';
 import { didYouMean } from './names.js';
 import { type HostPort, parseS3Url, parseUrls } from './urls.js';
 
-/** Bounds for the definitions of options. */
+/** UINT32 and DAY are used to define the allowed ranges of options. */
 export const UINT32 = 2 ** 32 - 1;
 export const DAY = 86_400_000;
 
@@ -16,8 +16,9 @@ export const DAY = 86_400_000;
  */
 export interface Definition {
   /**
-   * The name of the flag, which is the same as in etcd if etcd has the option. The default is
-   * derived from the option's key by dropping the unit: `shutdownGraceMs` becomes `shutdown-grace`.
+   * The name of the flag. If etcd has the same option, this is etcd's name for it. By default, the
+   * name is the option's key in kebab case and without the unit: `shutdownGraceMs` becomes
+   * `shutdown-grace`.
    */
   readonly flag?: string;
   readonly kind: Kind<unknown>;
@@ -30,10 +31,13 @@ export interface Definition {
   readonly help: string;
 }
 
-/** Definitions by key. The key is also the name of the option in `startNode`. */
+/**
+ * Maps the key of each option to its definition. The key is also the name of the option in
+ * `startNode`.
+ */
 export type Definitions = Readonly<Record<string, Definition>>;
 
-/** A value as it was given, and where. */
+/** The unparsed value of an option, and the place where it was given. */
 export interface Given {
   /**
    * Where the value was given, as shown in messages. Examples: `--data-dir`, `RAFTKV_DATA_DIR`,
@@ -54,8 +58,8 @@ export interface Kind<T> {
 /**
  * Creates a `Kind` that reports every invalid text with the same error message.
  *
- * @param expected describes the valid texts
- * @param read returns undefined for an invalid text
+ * @param expected a description of the valid values, for the error message
+ * @param read a function that parses the text, and returns undefined if the text is invalid
  */
 function checked<T>(
   label: string,
@@ -81,7 +85,7 @@ export const text: Kind<string> = { label: 'text', parse: (given) => given };
 /** An empty text means no file. */
 export const file: Kind<string | null> = { label: 'path', parse: (given) => given || null };
 
-/** A path or an `s3://` URL. An empty text means none. */
+/** A path or an `s3://` URL. An empty string means that no location is set. */
 export const backupLocation: Kind<string | null> = {
   label: 'path|URL',
   parse(given, name) {
@@ -113,7 +117,10 @@ export function wholeNumber(least = -Infinity, most = Number.MAX_SAFE_INTEGER): 
   );
 }
 
-/** A number of bytes, or a quantity as in Kubernetes, with an optional B: 4Gi, 4GiB, 500M. */
+/**
+ * Parses a size, given either as a number of bytes or as a Kubernetes quantity such as `4Gi` or
+ * `500M`. A quantity may be followed by the letter `B`, as in `4GiB`.
+ */
 export function size(leastBytes = -Infinity): Kind<number> {
   return checked('size', 'a size such as 1048576, 512Mi, 4GiB or 2GB', (given) => {
     const [, number, prefix = 'B', binary] =
@@ -134,7 +141,10 @@ export const voterCount: Kind<number> = {
   },
 };
 
-/** A zone name may be as long as a DNS name, so that a machine's name fits. Empty means no zone. */
+/**
+ * A zone name may be as long as a DNS name, so that a host name can be used as a zone name. An
+ * empty string means that no zone is set.
+ */
 export const zoneName = checked(
   'text',
   'at most 253 letters, digits and . _ - : / such as eu-west-1a',
@@ -166,8 +176,8 @@ export function oneOf<T extends string>(...choices: readonly T[]): Kind<T> {
 }
 
 /**
- * As in etcd, capital letters are accepted too. The level `panic` is treated as `fatal`, because
- * raftkv logs nothing at that level.
+ * Parses a log level. As in etcd, the level may be written in upper case. `panic` is treated as
+ * `fatal`, because raftkv logs nothing at the level `panic`.
  */
 export const logLevel: Kind<'debug' | 'info' | 'warn' | 'error' | 'fatal'> = {
   label: 'debug|info|warn|error|panic|fatal',
@@ -191,7 +201,10 @@ export const optionalUrls: Kind<readonly HostPort[]> = {
   parse: (given, name) => (given === '' ? [] : parseUrls(name, given)),
 };
 
-/** A parse error is returned instead of thrown, because a member with data ignores the option. */
+/**
+ * A parse error is returned instead of thrown, because a member that already has data ignores
+ * `--initial-cluster`.
+ */
 export const initialCluster: Kind<readonly InitialMember[] | ConfigError> = {
   label: 'name=URL,name=URL,...',
   parse: (given, name) => valueOrConfigError(() => parseInitialCluster(given, name)),

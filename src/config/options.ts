@@ -36,7 +36,10 @@ const definitions = {
 
 export type OptionKey = keyof typeof definitions;
 
-/** The values of all options before `resolveConfig` checks them together. */
+/**
+ * The values of all options, each parsed on its own. `resolveConfig` later checks that they are
+ * consistent with each other.
+ */
 export type OptionValues = {
   readonly [Key in OptionKey]: (typeof definitions)[Key] extends {
     kind: Kind<infer Value>;
@@ -70,7 +73,7 @@ function toOption(group: string, key: OptionKey): Option {
   return { key, group, flag, kind, defaultText, help, read };
 }
 
-/** All options, in the order of the help. */
+/** All options, in the order in which `--help` lists them. */
 export const optionList = Object.entries(groups).flatMap(([group, members]) =>
   Object.keys(members).map((key) => toOption(group, key as OptionKey)),
 );
@@ -102,7 +105,7 @@ const FORMER_NAMES = new Map([
   ['snapshot-catch-up-entries', 'snapshot-catchup-entries'],
 ]);
 
-/** The current name of a flag. Before etcd 3.6, many began with `experimental-`. */
+/** Returns the current name of a flag. Before etcd 3.6, many flags began with `experimental-`. */
 export function currentName(flag: string): string {
   const name = flag.replace(/^experimental-/, '');
   return FORMER_NAMES.get(name) ?? name;

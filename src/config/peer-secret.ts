@@ -14,7 +14,7 @@ import { type HostPort, isLoopback } from './urls.js';
 const MIN_CHARACTERS = 32;
 
 interface SecretOptions extends Pick<OptionValues, 'peerSecretFile' | 'peerSecretOptional'> {
-  /** The secret that an embedded node passes directly, instead of in a file. */
+  /** The secret itself, if an embedded node passes it as a string instead of naming a file. */
   readonly peerSecret?: string | undefined;
 }
 

@@ -14,7 +14,7 @@ export interface SelfManagementConfig {
   readonly leavesOnStop: boolean;
 }
 
-/** The options that a replica reads again from its configuration file while it runs. */
+/** The options that a running replica reloads from its configuration file. */
 export interface ReplicaOptions {
   readonly join: readonly string[];
   readonly voters: number;
@@ -69,7 +69,12 @@ function defaultListenUrl(values: OptionValues, addresses: readonly HostPort[]):
   return tcpUrl(isLocal ? '127.0.0.1' : '0.0.0.0', like?.port || PEER_PORT, hasTls);
 }
 
-/** @throws ConfigError if an unauthenticated peer could join, or if no replica could join */
+/**
+ * Returns the settings of a replica of a self-managed cluster.
+ *
+ * @throws ConfigError if an unauthenticated peer could join the cluster, or if this replica listens
+ *   on no peer URL
+ */
 export function resolveSelfManagement(
   values: OptionValues & PeerPort,
   names: OptionNames,
@@ -88,7 +93,10 @@ export function resolveSelfManagement(
   return { voters, allowsBootstrap, leavesOnStop };
 }
 
-/** Warns about options for a self-managed cluster if this cluster is not one, and vice versa. */
+/**
+ * Warns about options that have no effect. Some options apply only to self-managed clusters, and
+ * some apply only to clusters that are not self-managed.
+ */
 export function selfManagementWarnings(
   isSelfManaged: boolean,
   values: OptionValues,

@@ -22,16 +22,17 @@ import {
 } from './urls.js';
 
 /**
- * The valid configuration of a server. Most options keep the name and value of their definition;
- * the others are listed here.
+ * The validated configuration of a server. Most fields are inherited unchanged from `OptionValues`.
+ * The fields that are declared here are derived from the options.
  */
 export interface ServerConfig extends Omit<OptionValues, ResolvedKey>, ProgramValues {
   readonly dataDir: string;
   readonly initialAdvertisePeerUrls: readonly HostPort[];
   readonly advertiseClientUrls: readonly HostPort[];
   /**
-   * The settings for the first start of a member, which has no data yet. If the options are
-   * invalid, this field holds the error instead, so that a member with data can ignore it.
+   * The settings that a member needs at its first start, when it has no data yet. If the options
+   * for these settings are invalid, this field holds the error. The error is not thrown at once,
+   * because a member that already has data does not need the settings.
    */
   readonly bootstrap: Bootstrap | ConfigError;
   /**
@@ -46,7 +47,10 @@ export interface ServerConfig extends Omit<OptionValues, ResolvedKey>, ProgramVa
   readonly quotaBytes: number | null;
   /** Null if the history is compacted only on request. */
   readonly autoCompaction: AutoCompaction | null;
-  /** How often the leader compares the members' data. A null interval turns that check off. */
+  /**
+   * How often the leader compares the members' data. `intervalMs` applies to the check of all data,
+   * and `compactionIntervalMs` to the check that follows a compaction. Null turns a check off.
+   */
   readonly comparison: {
     readonly intervalMs: number | null;
     readonly compactionIntervalMs: number | null;
@@ -62,7 +66,10 @@ export interface ServerConfig extends Omit<OptionValues, ResolvedKey>, ProgramVa
 export interface ProgramValues {
   /** The secret itself, as an alternative to `peerSecretFile`. */
   readonly peerSecret?: string | undefined;
-  /** Whether the application passed a function that discovers the replicas, instead of `join`. */
+  /**
+   * Whether the application passed a function that discovers the replicas. Such a function is an
+   * alternative to listing addresses in `join`.
+   */
   readonly hasDiscoverFunction?: boolean;
 }
 
@@ -70,7 +77,10 @@ export function isSelfManaged(values: OptionValues & ProgramValues): boolean {
   return values.join.length > 0 || values.hasDiscoverFunction === true;
 }
 
-/** Options that have another type in the configuration, or are replaced by another field. */
+/**
+ * The options that `ServerConfig` does not inherit, because it gives them a different type or
+ * replaces them with other fields.
+ */
 type ResolvedKey =
   | 'dataDir'
   | 'initialAdvertisePeerUrls'
@@ -107,7 +117,7 @@ export interface Bootstrap {
 
 export interface LoadedConfig {
   readonly config: ServerConfig;
-  /** Likely mistakes that do not keep the member from starting. One line each. */
+  /** One line for each likely mistake that does not prevent the member from starting. */
   readonly warnings: readonly string[];
 }
 
@@ -147,7 +157,7 @@ export function resolveConfig(
     hostWhitelist: values.hostWhitelist.length === 0 ? null : values.hostWhitelist,
     grpcKeepaliveIntervalMs: values.grpcKeepaliveIntervalMs || Infinity,
     grpcKeepaliveTimeoutMs: values.grpcKeepaliveTimeoutMs || Infinity,
-    // As in etcd, 0 means the default, and an interval below the minimum is raised to it.
+    // As in etcd, 0 selects the default, and any interval that is too short becomes the minimum.
     watchProgressNotifyIntervalMs: Math.max(
       MIN_PROGRESS_INTERVAL_MS,
       values.watchProgressNotifyIntervalMs ||
@@ -333,8 +343,8 @@ export function* configWarnings(config: ServerConfig, names: OptionNames): Itera
 }
 
 /**
- * Warns about advertised URLs that other machines cannot reach, which is the most common mistake in
- * a first cluster.
+ * Warns about advertised URLs that other machines cannot reach. Such URLs are the most common
+ * mistake that people make when they set up their first cluster.
  */
 function* advertisedUrlWarnings(config: ServerConfig, names: OptionNames): Iterable<string> {
   const members = config.bootstrap instanceof ConfigError ? [] : config.bootstrap.members;

@@ -9,7 +9,7 @@ export interface SrvTarget {
   readonly port: number;
 }
 
-/** DNS queries. Tests replace them. */
+/** Performs DNS queries. Tests substitute their own implementation. */
 export interface Resolver {
   /** Rejects if the name does not exist or DNS does not respond. */
   services(name: string): Promise<readonly SrvTarget[]>;
@@ -30,10 +30,12 @@ export const systemResolver: Resolver = {
 };
 
 /**
- * Looks up the SRV records of a service as etcd does, first with TLS and then without. The records
- * have names such as `_etcd-server-ssl._tcp.example.com` and `_etcd-server._tcp.example.com`.
+ * Looks up the SRV records of a service as etcd does: first the records for TLS endpoints, such as
+ * `_etcd-server-ssl._tcp.example.com`, and then those for endpoints without TLS, such as
+ * `_etcd-server._tcp.example.com`.
  *
- * @param suffix `--discovery-srv-name`. With `blue`, the service is `_etcd-server-blue`
+ * @param suffix the value of `--discovery-srv-name`. For example, the suffix `blue` turns
+ *   `_etcd-server` into `_etcd-server-blue`
  * @returns the URLs that were found, and a message for each lookup that has failed
  */
 export async function lookUpService(

@@ -58,8 +58,8 @@ export function withTlsDefaults<Values extends OptionValues>(
     certFile: cert,
     keyFile: key,
     clientCertAuth,
-    // Set the CA only with `clientCertAuth`, because a trusted CA by itself makes the member
-    // require client certificates.
+    // Set the CA only if `clientCertAuth` is on, because setting a trusted CA is enough to make the
+    // member require client certificates.
     trustedCaFile: clientCertAuth ? ca : null,
     listenPeerUrls: secure(values.listenPeerUrls),
     peerCertFile: cert,
@@ -179,7 +179,7 @@ export function* tlsWarnings(config: TlsOptions, names: OptionNames): Iterable<s
       const problem = hasSecret ? 'uses only the secret' : 'is not encrypted';
       yield `${names[listen]} ${plain.url} ${problem}: TLS options have no effect on it`;
     }
-    // As in etcd, it is only a warning if no CA file is configured. The member then uses the
+    // As in etcd, a missing CA file causes a warning, not an error. The member then uses the
     // system's trust store, which is safe if that store contains only private authorities.
     if (cert && requiresClientCertificate && !ca) {
       yield (
@@ -193,8 +193,9 @@ export function* tlsWarnings(config: TlsOptions, names: OptionNames): Iterable<s
 }
 
 /**
- * Warns if a TLS file is a copy that systemd made as a credential. Operators expect a member to
- * notice when they replace a certificate or authority, but the copy is not updated.
+ * Warns if a TLS file is a systemd credential, which is a copy of the original file. Operators
+ * expect a member to notice when they replace a certificate or CA file, but systemd does not update
+ * the copy.
  */
 function* copyWarnings({ clientTls, peerTls }: TlsOptions): Iterable<string> {
   for (const { cert, clientCert, ca } of [clientTls, peerTls]) {

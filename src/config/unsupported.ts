@@ -5,8 +5,8 @@ import type { Given } from './option.js';
 import { currentName } from './options.js';
 
 /**
- * Flags of etcd 3.4 to 3.7 that raftkv does not have, with the reason. They are ignored with a
- * warning.
+ * Flags of etcd 3.4 to 3.7 that raftkv ignores with a warning. Each entry lists some flags and the
+ * reason why raftkv does not have them.
  */
 export const IGNORED: readonly (readonly [flags: string, reason: string])[] = [
   [
@@ -105,7 +105,8 @@ export function isUnsupportedBoolean(flag: string): boolean | undefined {
 }
 
 /**
- * Removes from `given` what etcd accepts and raftkv ignores. Yields warnings.
+ * Removes from `given` the options that etcd accepts but raftkv ignores, and yields warnings about
+ * them.
  *
  * @throws ConfigError when a flag is rejected
  */
@@ -114,8 +115,8 @@ export function* removeUnsupported(given: Map<string, Given>): Iterable<string> 
     const reason = reasonToIgnore(flag, value, given);
     if (reason === null) continue;
     given.delete(flag);
-    // Do not warn about `--logger`: many configurations set it, although etcd has only one logger,
-    // zap.
+    // Do not warn about `--logger`. Many configurations set it, although the only logger that etcd
+    // offers is zap.
     if (flag !== 'logger') yield `${value.place} has no effect: ${reason}`;
   }
   yield* removeObsoleteSuites(given);

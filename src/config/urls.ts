@@ -8,9 +8,9 @@ export interface HostPort {
   readonly host: string;
   /** 0 means any free port. The port is also 0 for a Unix domain socket. */
   readonly port: number;
-  /** The scheme is https or unixs. */
+  /** Whether the scheme is `https` or `unixs`. */
   readonly isSecure: boolean;
-  /** Null unless it is a Unix domain socket. */
+  /** The path of the Unix domain socket, or null for a TCP URL. */
   readonly socketPath: string | null;
 }
 
@@ -41,7 +41,7 @@ function urlProblem(text: string): string {
   return '';
 }
 
-/** A comma-separated list of URLs. Repetitions are dropped. @throws ConfigError */
+/** Parses a comma-separated list of URLs, and drops duplicates. @throws ConfigError */
 export function parseUrls(option: string, text: string): HostPort[] {
   const urls = text.split(',').map((part) => parseUrl(option, part.trim()));
   return [...new Map(urls.map((at) => [at.url, at])).values()];
@@ -52,7 +52,7 @@ export function isWildcard(host: string): boolean {
   return host === '0.0.0.0' || host === '::';
 }
 
-/** Whether only this machine can connect. */
+/** Whether the host is a loopback address, which only this machine can connect to. */
 export function isLoopback(host: string): boolean {
   return host === 'localhost' || host === '::1' || /^127\./.test(host);
 }

@@ -55,7 +55,9 @@ function Console() {
   );
 }
 
-/** Polls the state of the cluster for all pages, and shows it in a few words. */
+/**
+ * Shows the state of the cluster in a few words. It also polls that state on behalf of all pages.
+ */
 function ClusterState() {
   const { failure } = useFollowed(followCluster, [openDialog.value]);
   if (failure || !cluster.value) {
@@ -125,8 +127,8 @@ function Shortcuts() {
 }
 
 /**
- * Handles the keyboard shortcuts. An element with `data-shortcut` is focused, or clicked if it is a
- * button, when its key is pressed.
+ * Handles the keyboard shortcuts. When the user presses the key named in an element's
+ * `data-shortcut` attribute, the element is clicked if it is a button, and focused otherwise.
  */
 function onKeyDown(event: KeyboardEvent): void {
   const { key } = event;

@@ -6,7 +6,7 @@ const address = signal(new URL(location.href));
 
 window.addEventListener('popstate', () => (address.value = new URL(location.href)));
 
-/** `/console/`, or a longer path behind a proxy. */
+/** The base path of the console. It is `/console/`, but can be longer if a proxy adds a prefix. */
 const BASE = new URL('.', import.meta.url).pathname;
 
 /** The name of the current page, for example `keys`. It is empty for the overview. */
@@ -14,7 +14,7 @@ export const page = computed(() => address.value.pathname.slice(BASE.length).rep
 
 type Parameters = Readonly<Record<string, string | null>>;
 
-/** Parameters that are null or empty are omitted. */
+/** Returns the URL of the page `name`. Query parameters that are null or empty are omitted. */
 export function linkTo(name: string, parameters: Parameters = {}): string {
   const query = new URLSearchParams();
   for (const [key, value] of Object.entries(parameters)) if (value) query.set(key, value);
@@ -29,7 +29,7 @@ export function navigate(target: string, replaces = false): void {
   address.value = new URL(location.href);
 }
 
-/** Changes parameters of the current page. Null removes one. */
+/** Changes query parameters of the current page. A value of null removes the parameter. */
 export function setParameters(changes: Parameters, replaces = false): void {
   navigate(
     linkTo(page.value, { ...Object.fromEntries(address.value.searchParams), ...changes }),
@@ -48,7 +48,7 @@ interface LinkProps {
   readonly isCurrent?: boolean;
 }
 
-/** A link that changes the page without loading it again. */
+/** A link that navigates within the console without making the browser reload the document. */
 export function Link({ to, children, isCurrent, ...rest }: LinkProps) {
   const onClick = (event: MouseEvent): void => {
     if (event.ctrlKey || event.metaKey || event.shiftKey || event.button !== 0) return;

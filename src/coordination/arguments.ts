@@ -20,7 +20,7 @@ import type { Call } from './types.js';
 export const checkOptions = optionsCheck(badArgument);
 
 /**
- * @param what names the argument in the error message, for example `the key of put`
+ * @param what the description of the argument in the error message, for example `the key of put`
  * @throws CoordinationError COORDINATION_BAD_ARGUMENT
  */
 export function checkArgument(what: string, value: unknown, expected: Rule): void {
@@ -64,7 +64,7 @@ export function checkCall(
   checkOptions(method, options, rules);
 }
 
-/** Returns a rule that accepts a key, or an object whose only property holds a key. */
+/** Returns a rule that accepts a key, or an object of the form `{ [property]: key }`. */
 export function keyOr(property: string): Rule {
   return rule(`a string, a Uint8Array or { ${property} }`, (value) => {
     if (isBytes(value)) return true;

@@ -7,7 +7,7 @@ import { closed } from './errors.js';
 /**
  * Closes a coordinator in three steps:
  *
- * 1. `begun` fires. Waiting calls end, and the signals of locks tell their owners to stop.
+ * 1. `begun` fires. This ends all waiting calls, and each lock's signal tells its owner to stop.
  * 2. The owners release their locks. Meanwhile leases are renewed, and reads and writes work.
  * 3. `ended` fires. All other calls end, and the remaining leases are revoked.
  *
@@ -16,13 +16,13 @@ import { closed } from './errors.js';
  */
 export class Closing {
   /**
-   * The open leases and the revocations in flight, which step 3 closes and waits for. Their `close`
-   * methods must not reject.
+   * The open leases and the lease revocations in flight. Step 3 calls `close` on each of them and
+   * waits for the result. These `close` methods must not reject.
    */
   readonly open = new Set<{ close(): Promise<void> }>();
   readonly #begun = new AbortController();
   readonly #ended = new AbortController();
-  /** Fires with COORDINATION_CLOSED. */
+  /** Fires in step 1. Its reason is a COORDINATION_CLOSED error. */
   readonly begun: AbortSignal = this.#begun.signal;
   /** Fires with the same reason as `begun`. */
   readonly ended: AbortSignal = this.#ended.signal;
@@ -38,8 +38,9 @@ export class Closing {
   ) {}
 
   /**
-   * Makes step 2 wait for the lock or the work called `name`. The wait ends when `leaseEnded`
-   * fires, because the lease was closed or lost, or when the returned function is called.
+   * Makes step 2 wait for the lock or the work called `name`. The wait ends when the returned
+   * function is called or when `leaseEnded` fires. That signal means that the lease was closed or
+   * lost.
    */
   waitFor(name: string, leaseEnded: AbortSignal): () => void {
     const held = { name };

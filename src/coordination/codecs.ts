@@ -15,10 +15,14 @@ import { isObject, rule } from '../lib/options.js';
  * const lastRuns = coordinator.namespace('last-runs/', { codec: dates });
  * ```
  *
- * @typeParam Input the type that can be written. It is wider than `T` if fields have defaults
+ * @typeParam Input the type that can be written. It is wider than `T` if some fields can be omitted
+ *   because they have defaults
  */
 export interface Codec<T, Input = T> {
-  /** Returns what is stored. A string is stored as UTF-8. Throws if `value` is invalid. */
+  /**
+   * Returns the data to store for `value`. A string is stored as UTF-8. Throws if `value` is
+   * invalid.
+   */
   readonly encode: (value: Input) => string | Uint8Array;
   /** Returns the value. Throws if the bytes do not encode a valid `T`. */
   readonly decode: (stored: Uint8Array) => T;
@@ -40,7 +44,7 @@ export interface StandardSchema<Input, Output> {
       | {
           /** What the schema accepts. */
           readonly input: Input;
-          /** What it returns. */
+          /** What the schema returns. */
           readonly output: Output;
         }
       | undefined;
@@ -64,7 +68,7 @@ export type SchemaResult<Output> =
 export interface SchemaIssue {
   /** What is wrong. */
   readonly message: string;
-  /** The properties that lead to the invalid part of the value. */
+  /** The path of property names from the top of the value to its invalid part. */
   readonly path?: readonly (PropertyKey | Readonly<Record<'key', PropertyKey>>)[] | undefined;
 }
 
@@ -101,8 +105,8 @@ export const bytes: Codec<Uint8Array> = {
  */
 export function json<T = unknown>(): Codec<T>;
 /**
- * Values stored as JSON. The schema checks each value that is written or read. What is stored is
- * the schema's output, so a write can omit the fields that have defaults. The schema must be
+ * Values stored as JSON. The schema checks each value that is written or read. The codec stores the
+ * schema's output, so a write can omit the fields that have defaults. The schema must be
  * synchronous, and must accept its own output.
  *
  * @example
@@ -140,8 +144,8 @@ export const CODEC = rule('a codec, such as json(), or a Standard Schema', (valu
 });
 
 /**
- * Returns a codec unchanged, and converts a schema to `json(schema)`. A schema is converted even if
- * it has methods named `encode` and `decode`, as zod schemas do.
+ * Returns `json(schema)` if the argument is a schema, and otherwise the argument itself. A schema
+ * is converted even if it has methods named `encode` and `decode`, as zod schemas do.
  */
 export function toCodec<T, Input>(
   codec: Codec<T, Input> | StandardSchema<unknown, T>,

@@ -6,13 +6,15 @@ import { checkArgument, checkOptions } from './arguments.js';
 import { COORDINATOR, type CoordinatorOptions } from './context.js';
 import { type Coordinator, createCoordinator } from './coordinator.js';
 
-/** The options of {@link connect}. `defaultTimeoutMs` also limits `connect` itself. */
+/** The options of {@link connect}. `defaultTimeoutMs` also applies to the `connect` call itself. */
 export interface ConnectOptions extends CoordinatorOptions {
-  /** `host:port`, `http://host:port` or `https://host:port`, at least one. */
+  /**
+   * One or more addresses, each in the form `host:port`, `http://host:port` or `https://host:port`.
+   */
   readonly endpoints: readonly string[];
   /** The TLS settings. They apply to https endpoints and to endpoints without a scheme. */
   readonly tls?: TlsOptions;
-  /** The user, if authentication is enabled. */
+  /** The credentials to log in with if authentication is enabled. */
   readonly auth?: Login;
   /** Timeout for connecting to one endpoint, in milliseconds. Default: 2000. */
   readonly dialTimeoutMs?: number;
@@ -32,7 +34,7 @@ const CONNECT: Rules<ConnectOptions> = {
 /**
  * Connects to a cluster of raftkv or etcd. Resolves when one endpoint has answered.
  *
- * @throws {@link ClientError} `CLIENT_UNREACHABLE` if no endpoint can be connected in time;
+ * @throws {@link ClientError} `CLIENT_UNREACHABLE` if no endpoint can be reached in time;
  *   `CLIENT_BAD_ENDPOINT` if an endpoint is invalid
  * @throws {@link CoordinationError} `COORDINATION_BAD_ARGUMENT` for an unknown option
  * @example

@@ -18,13 +18,16 @@ import type { Call } from './types.js';
 
 /** The options of every coordinator. */
 export interface CoordinatorOptions {
-  /** A prefix for all keys and names. Returned keys do not contain it. */
+  /**
+   * A prefix that is added to all keys and to the names of locks, elections and other recipes. It
+   * is removed from the keys that the coordinator returns.
+   */
   readonly namespace?: string | undefined;
-  /** The timeout of calls without `timeoutMs`, in milliseconds. Default: 5000. */
+  /** The timeout for calls that do not set `timeoutMs`, in milliseconds. Default: 5000. */
   readonly defaultTimeoutMs?: number | undefined;
   /**
-   * How long {@link Coordinator.close} waits until work has ended and locks are released, in
-   * milliseconds. Default: 5000.
+   * The maximum time that {@link Coordinator.close} waits for running work to end and for locks to
+   * be released, in milliseconds. Default: 5000.
    */
   readonly closeGraceMs?: number | undefined;
   /**
@@ -46,11 +49,11 @@ export const COORDINATOR: Rules<CoordinatorOptions> = {
 export interface CreateCoordinatorOptions extends CoordinatorOptions {
   /** The client that sends the requests. Closing it closes the coordinator with no grace period. */
   readonly client: Client;
-  /** Closing the coordinator closes the client too. Default: false. */
+  /** If true, closing the coordinator also closes the client. Default: false. */
   readonly ownsClient?: boolean;
   /** Default: the system clock. */
   readonly clock?: Clock;
-  /** Default: the random numbers of the system. */
+  /** Default: the system's random number generator. */
   readonly random?: Random;
   /** @internal */
   readonly process?: ProcessInfo;
@@ -70,13 +73,13 @@ export interface Context {
   readonly deadlines: Deadlines;
   readonly closing: Closing;
   /**
-   * Aborts operations with COORDINATION_CLOSED. It is `closing.begun`, or `closing.ended` in a
-   * context from `untilClosed`.
+   * Aborts operations with COORDINATION_CLOSED. This signal is normally `closing.begun`. In a
+   * context that `untilClosed` has returned, it is `closing.ended`.
    */
   readonly signal: AbortSignal;
   /**
-   * For each counter with an addition in flight, a promise that resolves when its latest addition
-   * ends. Keyed by the counter's full key.
+   * Has an entry for each counter with unfinished `add` calls. The entry maps the counter's key,
+   * including the namespace, to a promise that resolves when those calls have ended.
    */
   readonly additions: Map<string, Promise<void>>;
   /**
@@ -84,13 +87,13 @@ export interface Context {
    * done.
    */
   readonly recordLeases: Set<RecordLease>;
-  /** Closes the coordinator. Can be called twice. */
+  /** Closes the coordinator. It is safe to call this more than once. */
   readonly close: () => Promise<void>;
 }
 
 /**
- * A lease shared by the records (keys that mark work as done) that `once` writes at about the same
- * time.
+ * A lease for records, which are the keys that `once` writes to mark work as done. Records that are
+ * written at about the same time share one lease.
  */
 export interface RecordLease {
   readonly id: bigint;
@@ -207,7 +210,7 @@ export class Operation {
     return { ...this.request, isIdempotent: true };
   }
 
-  /** Reads one key. `revision` is the revision of the cluster at that time. */
+  /** Reads one key. The returned `revision` is the cluster's revision at the time of the read. */
   async get(key: Bytes, options?: GetRequestOptions) {
     const { header, kvs } = await this.context.client.get(key, options, this.request);
     return { kv: kvs[0], revision: header.revision };
@@ -222,7 +225,7 @@ export class Operation {
     return this.context.client.txn(txn, this.repeatable);
   }
 
-  /** Repeats `attempt` every `delayMs` while the cluster refuses it for this reason. */
+  /** Repeats `attempt` every `delayMs` as long as it fails with the given `reason`. */
   async retryOn<T>(
     reason: ClientErrorReason,
     delayMs: number,
@@ -238,7 +241,10 @@ export class Operation {
     }
   }
 
-  /** Returns the error for the application: the abort reason if a signal fired, else `thrown`. */
+  /**
+   * Returns the error to throw to the application. This is the abort reason if a signal has fired,
+   * and otherwise `thrown`.
+   */
   errorFor(thrown: unknown): unknown {
     if (!this.signal.aborted) return thrown;
     const reason: unknown = this.signal.reason;
@@ -256,8 +262,8 @@ export class Operation {
 export type Task<T> = (operation: Operation) => Promise<T>;
 
 /**
- * Runs `work` with the timeout and the signal of the caller. Closing the coordinator also aborts
- * the work.
+ * Runs `work` with the timeout and the signal that are given in `call`. Closing the coordinator
+ * also aborts the work.
  */
 export async function run<T>(
   context: Context,
@@ -287,7 +293,7 @@ export function setTimer({ clock, deadlines }: Context, ms: number, onDeadline: 
   return () => deadlines.delete(id);
 }
 
-/** Like `run`, for work that yields values. It starts when the iteration starts. */
+/** Like `run`, but for work that yields values. The work starts when the iteration starts. */
 export async function* runIterator<T>(
   context: Context,
   call: Call,
@@ -306,9 +312,10 @@ export async function* runIterator<T>(
 }
 
 /**
- * Returns an iterable over the values of `body`, which never ends by itself. If the caller's signal
- * fires, the iteration throws its reason. The iteration ends normally when the coordinator is
- * closed or `return()` is called, even while `body` is waiting.
+ * Returns an iterable over the values that `body` yields. `body` is expected to run until it is
+ * aborted. If the caller's signal fires, the iteration throws the signal's reason. The iteration
+ * ends normally when the coordinator is closed or `return()` is called, even while `body` is
+ * waiting.
  */
 export function iterate<T>(
   context: Context,

@@ -56,12 +56,12 @@ import type { Call, Cancellable, Entry, Holder, Key, Prefix } from './types.js';
 
 /** The options of {@link Coordinator.namespace}. */
 export interface NamespaceOptions<CodecOrSchema> {
-  /** Decides the type of the values. */
+  /** The codec or schema that determines the type of the values and how they are stored. */
   readonly codec: CodecOrSchema;
 }
 
 /**
- * Creates a coordinator over a client that exists already. Most applications call `connect` or
+ * Creates a coordinator that uses an existing client. Most applications call `connect` or
  * `node.coordinator()` instead.
  * @throws {@link CoordinationError} `COORDINATION_BAD_ARGUMENT`
  */
@@ -73,10 +73,11 @@ export function createCoordinator(options: CreateCoordinatorOptions): Coordinato
  * Provides keys, locks, elections and other recipes. It works the same way over the network
  * (`connect`) and for an embedded member (`startNode`).
  *
- * Every call can fail with a {@link ClientError}, if the cluster does not answer or refuses the
- * request, and with a {@link CoordinationError}: `COORDINATION_BAD_ARGUMENT` for an unknown option,
- * `COORDINATION_BAD_VALUE` for a value that the codec rejects, and `COORDINATION_CLOSED`. Both
- * classes have `retryable` and `maybeApplied`. All times are in milliseconds.
+ * Every call can fail with a {@link ClientError} if the cluster does not answer or refuses the
+ * request. It can also fail with a {@link CoordinationError}: `COORDINATION_BAD_ARGUMENT` for an
+ * unknown option, `COORDINATION_BAD_VALUE` for a value that the codec rejects, or
+ * `COORDINATION_CLOSED` if the coordinator is closed. Both error classes have the properties
+ * `retryable` and `maybeApplied`. All times are in milliseconds.
  *
  * @typeParam T the type of the values. {@link Coordinator.namespace} can select another type
  * @typeParam Input the type of the values that can be written. With a schema, the fields that have
@@ -85,7 +86,7 @@ export function createCoordinator(options: CreateCoordinatorOptions): Coordinato
 export class Coordinator<in out T = string, in Input = T> implements AsyncDisposable {
   /** The context for calls that wait or start background work. They end when closing begins. */
   readonly #context: Context;
-  /** For reads and writes, which remain available during the grace period of `close()`. */
+  /** Performs reads and writes. They remain available during the grace period of `close()`. */
   readonly #store: KeyStore<T, Input>;
 
   /** @internal */
@@ -108,7 +109,8 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
   }
 
   /**
-   * Reads all keys with a prefix at one revision, ordered by key.
+   * Reads all keys that begin with `prefix`. The entries are sorted by key, and are all read at the
+   * same revision.
    *
    * @example
    * ```ts
@@ -145,7 +147,8 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
   }
 
   /**
-   * Deletes a key, or with `{ prefix }` all keys with that prefix. A missing key is not an error.
+   * Deletes a key. If you pass `{ prefix }` instead, it deletes all keys with that prefix. A
+   * missing key is not an error.
    */
   delete(key: Key | Prefix, call?: Call): Promise<DeleteResult> {
     return this.#store.delete(key, call);
@@ -156,7 +159,7 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
    * lease.
    *
    * @param change receives `undefined` if the key does not exist. It is called again if another
-   *   client has written the key in between. `timeoutMs` does not interrupt it
+   *   client writes the key before the result is stored. `timeoutMs` does not interrupt `change`
    * @example
    * ```ts
    * const teams = coordinator.namespace('teams/', { codec: json<string[]>() });
@@ -172,8 +175,9 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
   }
 
   /**
-   * Executes `then` if all comparisons of `if` are true, and otherwise `else`, atomically. A false
-   * comparison is not an error; check `succeeded` of the result.
+   * Runs an atomic transaction. It executes the operations in `then` if all comparisons in `if` are
+   * true, and otherwise the operations in `else`. A false comparison is not an error; check the
+   * result's `succeeded` property.
    *
    * @throws {@link CoordinationError} `COORDINATION_LEASE_LOST` if the lease of a put has ended
    * @example
@@ -195,8 +199,8 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
 
   /**
    * Watches all keys with a prefix, or a single key if you pass `{ key }`. Each change arrives once
-   * and in order, even when members fail. The watch starts with the iteration, and ends when the
-   * loop is left or the coordinator is closed. If `options.signal` fires, the loop throws the
+   * and in order, even when members fail. The watch starts when you begin to iterate, and ends when
+   * you exit the loop or the coordinator is closed. If `options.signal` fires, the loop throws the
    * signal's reason.
    *
    * @example
@@ -211,8 +215,8 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
   }
 
   /**
-   * Keeps a copy of all keys with a prefix in memory. Resolves when the existing keys are loaded.
-   * {@link LiveMap.isStale} tells whether the copy is disconnected or lags behind.
+   * Keeps an in-memory copy of all keys that begin with `prefix`. Resolves when the existing keys
+   * are loaded. {@link LiveMap.isStale} tells whether the copy is disconnected or lags behind.
    *
    * @throws {@link CoordinationError} `COORDINATION_TIMEOUT` if loading takes longer than
    *   `timeoutMs`
@@ -235,7 +239,10 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
     return run(this.#context, call, (operation) => Lease.grant(operation, ttlMs));
   }
 
-  /** Writes a key that exists as long as this process runs, and restores it after an outage. */
+  /**
+   * Writes a key that exists as long as this process runs. If the key expires during an outage, the
+   * coordinator writes it again afterwards.
+   */
   register(key: Key, value: Input, options?: RegisterOptions): Promise<Registration<Input>> {
     return register(this.#context, this.#store.codec, key, value, options);
   }
@@ -256,7 +263,7 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
   }
 
   /**
-   * Like {@link Coordinator.lock}, but does not wait for another owner.
+   * Like {@link Coordinator.lock}, but does not wait if the lock is taken.
    *
    * @returns null if another client owns the lock or waits for it
    * @example
@@ -289,13 +296,15 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
   }
 
   /**
-   * Runs `work` on one of the clients that call this with the same key. The others wait until it is
-   * done, and get `{ ran: false }`, as do all calls within `keepMs` afterwards.
+   * Runs `work` on one of the clients that call this with the same key. The other clients wait
+   * until the work is done, and then get `{ ran: false }`. Later calls also get that result, until
+   * `keepMs` has passed.
    *
-   * Only work that has returned counts as done. If `work` throws, this call rejects with that
-   * error. If `work` throws or its process dies, a waiting or later call runs the work again, so
-   * `work` must tolerate the partial results of an earlier attempt. Work that stops early must
-   * throw. For work that must be completed even if no call is waiting, use {@link Coordinator.job}.
+   * The work counts as done only if `work` returns without throwing. If `work` throws, this call
+   * rejects with that error. If `work` throws or its process dies, a waiting or later call runs the
+   * work again, so `work` must tolerate the partial results of an earlier attempt. If `work` stops
+   * before it has finished, it must throw, or it would count as done. For work that must be
+   * completed even if no call is waiting, use {@link Coordinator.job}.
    *
    * @throws {@link CoordinationError} `COORDINATION_TIMEOUT` after `waitMs`;
    *   `COORDINATION_LEASE_LOST` with `maybeApplied` if `work` has returned, but another client may
@@ -316,10 +325,10 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
   /**
    * Runs `work` for each tick (scheduled time) of a schedule, on one of the replicas that call this
    * with the same name. Ticks run one at a time, oldest first, including ticks that were missed
-   * during an outage. If `work` throws, times out or its process dies, the tick is retried, up to
-   * `maxAttempts` attempts in total.
+   * during an outage. If `work` throws or times out, or if its process dies, the tick is retried,
+   * up to `maxAttempts` attempts in total.
    *
-   * @param schedule returns the first tick after a time
+   * @param schedule a function that returns the first tick after the given time
    * @example
    * ```ts
    * const nightly = new Cron('0 3 * * *', { timezone: 'UTC' }); // from the package croner
@@ -333,8 +342,9 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
   /**
    * Spreads items evenly over the replicas that call this with the same name, and runs `work` for
    * each item that this replica owns. An item has at most one owner. When an item must move to
-   * another replica, its signal fires, and the next owner begins after `work` has ended. If `work`
-   * throws, it runs again after a backoff. If it returns, this replica still keeps the item.
+   * another replica, the signal passed to its `work` call fires, and the next owner begins only
+   * after that call has ended. If `work` throws, it runs again after a backoff. If `work` returns,
+   * this replica still keeps the item.
    *
    * @param items at most 20,000 strings. {@link Assignment.update} replaces them
    * @example
@@ -352,9 +362,10 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
   }
 
   /**
-   * Returns the client that holds the lock, leads the election, or runs the work of `once` with
-   * this name. For a semaphore, it returns the oldest owner. Use `<name>/<tick>` for a run of a job
-   * and `<name>/<item>` for an item of `assign`.
+   * Returns the client that holds `name`: the owner of a lock, the leader of an election, or the
+   * client that is running the work of a `once` call. For a semaphore, it returns the oldest owner.
+   * Pass `<name>/<tick>` to find the client that runs a tick of a job, or `<name>/<item>` to find
+   * the owner of an item that `assign` has distributed.
    *
    * @returns `undefined` if there is no holder
    * @example
@@ -391,8 +402,9 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
   }
 
   /**
-   * Yields the current leader and then each change, or `undefined` while there is no leader. It can
-   * skip intermediate values, but never the latest. It ends like {@link Coordinator.watch}.
+   * Yields the current leader of an election, and yields again after each change. The value is
+   * `undefined` if there is no leader. The iteration can skip intermediate values, but never the
+   * latest one. It ends in the same cases as {@link Coordinator.watch}.
    */
   leader(name: string, options?: Cancellable): AsyncIterable<ElectedLeader | undefined> {
     return leader(this.#context, name, options);
@@ -429,7 +441,8 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
     options: NamespaceOptions<StandardSchema<UInput, U>>,
   ): Coordinator<U, UInput>;
   /**
-   * A view with a prefix, which can be empty, and with values of the type of `codec`.
+   * Returns a view that adds `prefix` to all keys and names, and uses `codec` for its values. The
+   * prefix can be empty.
    *
    * @example
    * ```ts
@@ -462,12 +475,13 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
 
   /**
    * Closes the coordinator gracefully. It ends watches and waiting calls, and aborts the signals of
-   * locks, terms, claims and items. Then it waits up to `closeGraceMs` until their work has ended
-   * and the locks are released; the work can still read and write keys. Finally it revokes all
-   * leases, which takes at most two seconds.
+   * locks and of the work that `lead`, `once` and `assign` are running. Then it waits up to
+   * `closeGraceMs` for running work to end and for the locks to be released. During that time, the
+   * work can still read and write keys. Finally it revokes all leases, which takes at most two
+   * seconds.
    *
-   * Never rejects, and can be called twice. Do not await it inside `work`, because it waits for
-   * `work`.
+   * This method never rejects, and is safe to call more than once. Do not await it inside a `work`
+   * callback, because it waits for that callback to end.
    */
   close(): Promise<void> {
     return this.#context.close();

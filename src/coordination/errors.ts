@@ -6,15 +6,15 @@ import type { Holder } from './types.js';
  *
  * | code                      | what happened                                                  |
  * |---------------------------|----------------------------------------------------------------|
- * | COORDINATION_CLOSED       | the coordinator is closed, or was closed meanwhile             |
- * | COORDINATION_TIMEOUT      | what the call waits for did not happen within `waitMs`         |
+ * | COORDINATION_CLOSED       | the coordinator was closed before or during the call           |
+ * | COORDINATION_TIMEOUT      | a wait or a job's attempt exceeded `waitMs` or `timeoutMs`     |
  * | COORDINATION_CONFLICT     | a `put` condition failed, or a registered key was overwritten  |
  * | COORDINATION_LOCK_TIMEOUT | another client owned the lock for all of `waitMs`              |
  * | COORDINATION_LEASE_LOST   | a lease and its keys have expired, or may have expired         |
  * | COORDINATION_REASSIGNED   | an item of `assign` must go to another replica, or was removed |
  * | COORDINATION_GAVE_UP      | a job has given up on a tick (a scheduled run)                 |
- * | COORDINATION_BAD_VALUE    | the codec rejects a value                                      |
- * | COORDINATION_BAD_ARGUMENT | an unknown option, or an invalid argument                      |
+ * | COORDINATION_BAD_VALUE    | the codec rejected a value                                     |
+ * | COORDINATION_BAD_ARGUMENT | an option is unknown, or an argument is invalid                |
  */
 export type CoordinationErrorCode =
   | 'COORDINATION_CLOSED'
@@ -31,13 +31,16 @@ export type CoordinationErrorCode =
 export class CoordinationError extends RaftkvError {
   /** The kind of the error. */
   readonly code: CoordinationErrorCode;
-  /** The call can be repeated safely and may succeed later. */
+  /** Whether the call can be repeated safely and may succeed later. */
   readonly retryable: boolean;
-  /** The write may have been applied despite the error: read before you write again. */
+  /**
+   * Whether the write may have been applied despite the error. If so, read the key before you write
+   * it again.
+   */
   readonly maybeApplied: boolean;
   /**
-   * The current holder, if waiting for a lock or for `once` timed out and the holder could be
-   * determined.
+   * The client that holds the lock or the claim of `once`. It is set only if the call timed out
+   * while waiting for that client, and the client could be identified.
    */
   declare readonly holder?: Holder;
 
@@ -57,7 +60,10 @@ export class CoordinationError extends RaftkvError {
   }
 }
 
-/** @param maybeApplied whether a write had already been sent */
+/**
+ * Creates a COORDINATION_CLOSED error.
+ * @param maybeApplied whether the interrupted call had already sent a write
+ */
 export function closed(what = 'the coordinator', maybeApplied = false): CoordinationError {
   return new CoordinationError('COORDINATION_CLOSED', `${what} is closed`, { maybeApplied });
 }

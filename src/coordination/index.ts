@@ -1,4 +1,6 @@
-/** The exports that `raftkv` and `raftkv/client` share: coordinator types, codecs and error. */
+/**
+ * Both `raftkv` and `raftkv/client` export these types, codecs and the coordinator's error class.
+ */
 export type { ConsoleLogger, Logger } from '../lib/logger.js';
 export type { CallMessage, LeaseMessage, LockMessage } from '../lib/diagnostics.js';
 export {

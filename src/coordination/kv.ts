@@ -29,7 +29,10 @@ import {
 
 /** The options of {@link Coordinator.get}. */
 export interface ReadOptions extends Call {
-  /** Reads local data of a member, which may be stale. Faster, and works without a quorum. */
+  /**
+   * Reads from one member's local data, which may be stale. Such a read is faster, and works
+   * without a quorum.
+   */
   readonly serializable?: boolean | undefined;
   /**
    * Reads the state at this revision. If the revision is not available, the call rejects with the
@@ -46,7 +49,7 @@ export interface ListOptions extends ReadOptions {
   readonly pageSize?: number | undefined;
   /** The maximum number of keys in total. Default: no limit. */
   readonly limit?: number | undefined;
-  /** The order of the keys, by their bytes. Default: `ascending`. */
+  /** The order in which the keys are returned. Keys are compared bytewise. Default: `ascending`. */
   readonly order?: 'ascending' | 'descending' | undefined;
 }
 
@@ -116,7 +119,7 @@ export class KeyStore<T, Input> {
     return kv && toEntry(kv, this.codec);
   }
 
-  /** @param method the name of the public method, for errors */
+  /** @param method the name of the public method that was called, for use in error messages */
   entries(method: string, prefix: Key, options?: ListOptions): AsyncIterable<Entry<T>> {
     checkCall(method, { prefix }, options, LIST);
     return this.#readAll(prefix, (kv) => toEntry(kv, this.codec), options);
@@ -161,8 +164,9 @@ export class KeyStore<T, Input> {
   }
 
   /**
-   * Repeats a compare-and-swap until no other client has written in between. The key keeps its
-   * lease. Errors with `maybeApplied` are not retried, because `change` could be applied twice.
+   * Reads the key, applies `change` and writes the result with a compare-and-swap. If another
+   * client has written the key since the read, it tries again. The key keeps its lease. Errors with
+   * `maybeApplied` are not retried, because `change` could be applied twice.
    */
   async update(
     key: Key,

@@ -6,10 +6,10 @@ import type { Context, Operation } from './context.js';
 import { type CoordinationError, leaseLost } from './errors.js';
 
 /**
- * The fraction of the TTL after which the client considers a lease lost. The client counts from
- * when it sends a renewal, and the server from when it receives it, so the client's deadline comes
- * first. The remaining tenth covers clock differences and the time that the application needs to
- * stop.
+ * The client considers a lease lost when this fraction of the TTL has passed without a renewal. The
+ * client starts counting when it sends a renewal, but the server starts only when that renewal
+ * arrives, so the client's deadline comes first. The remaining tenth of the TTL allows for clock
+ * differences, and gives the application time to stop.
  */
 const VALID_FRACTION = 0.9;
 /** A lease is renewed after this fraction of its TTL, as in clientv3. */
@@ -22,12 +22,12 @@ const RETRY_DELAY_MS = 100;
 /** The timeout for revoking a lease. */
 const REVOKE_TIMEOUT_MS = 2_000;
 
-/** The TTL of locks, elections and registrations. */
+/** The default TTL of leases, such as those of locks, elections and registrations. */
 const DEFAULT_TTL_MS = 10_000;
 
 /** A lease that renews itself until it is closed or lost. Its keys are deleted when it ends. */
 export class Lease implements AsyncDisposable {
-  /** 16 hexadecimal digits. */
+  /** The ID of the lease, as 16 hexadecimal digits. */
   readonly id: string;
   /** The same ID in the form that the etcd API takes. */
   readonly leaseId: bigint;
@@ -61,8 +61,10 @@ export class Lease implements AsyncDisposable {
   }
 
   /**
-   * @param ttlMs rounded up to seconds, and to the server's minimum
-   * @param name the key or the recipe that uses the lease, for log messages
+   * Obtains a lease from the server and starts to renew it.
+   * @param ttlMs the requested TTL. It is rounded up to whole seconds, and the server raises it if
+   *   it is below the server's minimum
+   * @param name the name of the key or recipe that uses the lease. It appears in log messages
    * @internal
    */
   static async grant(operation: Operation, ttlMs = DEFAULT_TTL_MS, name?: string): Promise<Lease> {
@@ -91,8 +93,9 @@ export class Lease implements AsyncDisposable {
   }
 
   /**
-   * Throws COORDINATION_LEASE_LOST if the lease is lost. Checks the clock, so the result is also
-   * correct immediately after the process was paused, when timers have not fired yet.
+   * Throws COORDINATION_LEASE_LOST if the lease is lost. This method checks the clock instead of
+   * relying on a timer, so it is correct even if the process has just resumed from a pause and its
+   * timers have not fired yet.
    */
   throwIfLost(): void {
     this.signal.throwIfAborted();
@@ -112,7 +115,7 @@ export class Lease implements AsyncDisposable {
   }
 
   /**
-   * When the client considers the lease lost. Moves forward with each renewal.
+   * The time at which the client will consider the lease lost. Each renewal postpones it.
    * @internal
    */
   get deadline(): number {
@@ -137,7 +140,7 @@ export class Lease implements AsyncDisposable {
   }
 
   /**
-   * Marks the lease as lost if the error says that it does not exist.
+   * Marks the lease as lost if `thrown` is the server's "lease not found" error.
    * @internal
    */
   loseIfNotFound(thrown: unknown): void {
@@ -152,8 +155,8 @@ export class Lease implements AsyncDisposable {
 
   async #close(): Promise<void> {
     const wasLost = this.signal.aborted;
-    // Send the revocation before the signal's listeners run, because another client may be waiting
-    // for the keys of this lease.
+    // Send the revocation first, so that the listeners of `signal` cannot delay it. Another client
+    // may be waiting for the keys of this lease to be deleted.
     const revoked = this.#isGone ? undefined : revoke(this.#context, this.leaseId);
     // If the lease was lost, do not wait for the revocation, because the cluster may be
     // unavailable.
@@ -196,7 +199,10 @@ export class Lease implements AsyncDisposable {
 
 export const LEASE = rule('the result of lease()', (value) => value instanceof Lease);
 
-/** @throws CoordinationError COORDINATION_LEASE_LOST */
+/**
+ * Returns the ID of the lease, or 0 if no lease is given.
+ * @throws CoordinationError COORDINATION_LEASE_LOST if the lease is lost
+ */
 export function requireLeaseId(lease: Lease | undefined): bigint {
   lease?.throwIfLost();
   return lease?.leaseId ?? 0n;

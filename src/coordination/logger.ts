@@ -9,12 +9,12 @@ import {
 } from '../lib/logger.js';
 
 /**
- * Creates the coordinator's logger from the option `logger`. Its methods `warn` and `error` never
- * throw: if the application gave no logger, or if that logger throws, the message becomes a process
- * warning.
+ * Creates the coordinator's logger from the `logger` option. The `warn` and `error` methods of the
+ * returned logger never throw. If the application passed no logger, or if the application's logger
+ * throws, the message is emitted as a process warning.
  */
 export function coordinatorLogger(clock: Clock, given?: Logger | ConsoleLogger): Logger {
-  // Limit repeated warnings, because thousands of items can fail together.
+  // Limit repeated warnings, because thousands of items of `assign` can fail at the same time.
   const limited = new LimitedLog({ ...silentLogger, warn: emit }, () => clock.now());
   const warn = (fields: object, message: string) => limited.warn(message, fields, message);
   const fallback: Logger = { ...silentLogger, warn, error: emit };

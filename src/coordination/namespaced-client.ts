@@ -14,14 +14,15 @@ import { KVService, type RequestOp, type ResponseOp } from '../rpc/generated/etc
 import type { Input } from '../rpc/message.js';
 import type { Method } from '../rpc/service.js';
 
-/** The keys of a request, with one character per byte. */
+/** The key fields of a request. Each character of these strings represents one byte. */
 interface Range {
   readonly key?: string | undefined;
   readonly rangeEnd?: string | undefined;
 }
 
 /**
- * The fields of KV responses that contain keys. A coordinator asks for `prevKv` only in watches.
+ * The fields of KV responses from which the prefix must be removed. `prevKv` is not among them,
+ * because a coordinator requests it only in watches.
  */
 interface WithKeys {
   readonly header?: unknown;
@@ -39,7 +40,7 @@ export class NamespacedClient extends Client {
   /** The end of the range that contains the whole namespace. */
   readonly #end: string;
 
-  /** @param prefix not empty */
+  /** @param prefix the prefix of the namespace. It must not be empty */
   constructor(
     private readonly inner: Client,
     prefix: string,
@@ -93,7 +94,10 @@ export class NamespacedClient extends Client {
     };
   }
 
-  /** Adds the prefix to a range. An unbounded range ends at the end of the namespace. */
+  /**
+   * Adds the prefix to a range. If the range has no upper bound, the returned range stops at the
+   * end of the namespace.
+   */
   #range<T extends Range>(range: T): T {
     const { key = '', rangeEnd = '' } = range;
     const end = rangeEnd === '\0' ? this.#end : this.#prefix + rangeEnd;

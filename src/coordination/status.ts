@@ -17,13 +17,13 @@ export interface ClusterStatus {
 
 /** A member in {@link ClusterStatus}. */
 export interface MemberInfo {
-  /** 16 hexadecimal digits. */
+  /** The ID of the member, as 16 hexadecimal digits. */
   readonly id: string;
-  /** Empty until the first start of the member. */
+  /** The name of the member. It is empty until the member has started for the first time. */
   readonly name: string;
-  /** The URLs at which it serves clients. */
+  /** The URLs at which the member serves clients. */
   readonly clientUrls: readonly string[];
-  /** A learner receives all data, but does not vote. */
+  /** Whether the member is a learner. A learner receives all data, but does not vote. */
   readonly isLearner: boolean;
 }
 

@@ -10,8 +10,9 @@ import type { Call, Entry, Key, Prefix } from './types.js';
 import { type Encoder, encodeValue, toEntry, toRange } from './values.js';
 
 /**
- * Comparisons and operations that the cluster executes atomically. It is plain data. Although it
- * has a property `then`, `await` does not mistake it for a promise, because `then` is an array.
+ * Comparisons and operations that the cluster executes atomically. A transaction is a plain object.
+ * Although it has a property named `then`, `await` does not mistake it for a promise, because that
+ * property is an array and not a function.
  */
 export interface Transaction<T> {
   /** The conditions. If there are none, `then` is executed. */
@@ -31,15 +32,21 @@ export type Comparison<T> = {
   readonly key: Key;
 } & (
   | {
-      /** Whether the key must exist or be absent. */
+      /** If true, the key must exist. If false, the key must not exist. */
       readonly exists: boolean;
     }
   | ({
-      /** The comparison operator, with the key's stored property on its left side. Default: `=`. */
+      /**
+       * The comparison operator. Its left operand is the key's stored property, and its right
+       * operand is the value that you give here. Default: `=`.
+       */
       readonly is?: Relation;
     } & (
       | {
-          /** Compares the encoded bytes, so with JSON the order of properties matters. */
+          /**
+           * Compares the key's value. The comparison uses the encoded bytes, so the order of
+           * properties matters in a JSON value.
+           */
           readonly value: T;
         }
       | {
@@ -47,11 +54,14 @@ export type Comparison<T> = {
           readonly revision: number;
         }
       | {
-          /** Compares the revision of the creation. For the key of a lock, this is its token. */
+          /**
+           * Compares the revision at which the key was created. For a lock's key, that revision is
+           * the lock's fencing token.
+           */
           readonly createRevision: number;
         }
       | {
-          /** Compares the number of puts since the creation. */
+          /** Compares the number of puts since the key was created. */
           readonly version: number;
         }
     ))
@@ -72,7 +82,7 @@ export type TxnOperation<T> =
       readonly delete: Key | Prefix;
     }
   | {
-      /** The keys to read. The result includes the earlier writes of the transaction. */
+      /** The keys to read. The read sees the writes that come before it in the transaction. */
       readonly get: Key | Prefix;
     };
 
@@ -90,11 +100,11 @@ export interface TxnResult<T> {
 export interface OperationResult<T> {
   /** For a `get`, the entries that were read. Empty for other operations. */
   readonly entries: readonly Entry<T>[];
-  /** For a `delete`, the number of deleted keys. 0 for other operations. */
+  /** For a `delete`, the number of deleted keys. For other operations, it is 0. */
   readonly deleted: number;
 }
 
-// Reject `if: undefined`, because it would write without a condition.
+// Reject `if: undefined`, because the transaction would then write unconditionally.
 const TRANSACTION: Rules<Transaction<unknown>> = {
   if: is.defined(is.array),
   then: is.array,
@@ -130,8 +140,8 @@ export async function txn<T, Input>(
   checkCall('txn', { transaction }, call);
   checkOptions('a transaction', transaction, TRANSACTION);
   const { if: comparisons = [], then: success = [], else: failure = [] } = transaction;
-  // A member treats a transaction without operations as a serializable read, so it could compare
-  // stale keys. Adding a read makes the transaction linearizable.
+  // A member treats a transaction without operations as a serializable read, so the comparisons
+  // could see stale data. Adding a read makes the transaction linearizable.
   const onlyCompared = success.length + failure.length === 0 ? comparisons[0] : undefined;
   const request: Txn = {
     compare: comparisons.map((one) => toCompare(one, codec)),
@@ -157,7 +167,10 @@ export async function txn<T, Input>(
   }
 }
 
-/** @throws CoordinationError COORDINATION_BAD_ARGUMENT unless `part` has exactly one form */
+/**
+ * Checks that `part`, a comparison or an operation, matches exactly one of `forms`.
+ * @throws CoordinationError COORDINATION_BAD_ARGUMENT if it does not
+ */
 function checkForm(what: string, part: unknown, forms: Forms): void {
   const name = Object.keys(forms).find((form) => form in Object(part));
   if (name === undefined) {

@@ -16,7 +16,7 @@ export interface Cancellable {
 /** The options of every call. An unknown option causes the error `COORDINATION_BAD_ARGUMENT`. */
 export interface Call extends Cancellable {
   /**
-   * The timeout for all requests of the call, in milliseconds. Default: the coordinator's
+   * The total time that the call's requests may take, in milliseconds. Default: the coordinator's
    * `defaultTimeoutMs`.
    */
   readonly timeoutMs?: number | undefined;
@@ -34,24 +34,24 @@ export interface Entry<T> {
   readonly createRevision: number;
   /** The number of puts since the key was created. */
   readonly version: number;
-  /** The lease ID as 16 hexadecimal digits. Absent without a lease. */
+  /** The ID of the key's lease, as 16 hexadecimal digits. Absent if the key has no lease. */
   readonly lease?: string;
 }
 
 /**
- * The client that holds a lock, leads an election, or runs the work of `once`. `host`, `pid` and
- * `since` are reported by the holder itself. They are absent if the holder is another program, such
- * as etcdctl.
+ * The client that holds a lock, is the leader of an election, or runs the function passed to
+ * `once`. The holder itself reports `host`, `pid` and `since`. These three properties are absent if
+ * the holder does not use this library (etcdctl, for example).
  */
 export interface Holder {
-  /** Its fencing token. */
+  /** The holder's fencing token. */
   readonly token: number;
-  /** The ID of its lease as 16 hexadecimal digits. */
+  /** The ID of the holder's lease, as 16 hexadecimal digits. */
   readonly lease: string;
-  /** The name of its machine or container. */
+  /** The name of the holder's machine or container. */
   readonly host?: string;
-  /** The ID of its process. */
+  /** The ID of the holder's process. */
   readonly pid?: number;
-  /** When it became the holder, by its own clock. */
+  /** When the client became the holder, according to that client's clock. */
   readonly since?: Date;
 }

@@ -13,7 +13,7 @@ export type Decoder<T> = Pick<Codec<T>, 'decode'>;
 /** The part of a codec that writers need. */
 export type Encoder<Input> = Pick<Codec<Input>, 'encode'>;
 
-/** @throws CoordinationError COORDINATION_BAD_VALUE, which names the key */
+/** @throws CoordinationError COORDINATION_BAD_VALUE, with the key in its message */
 export function encodeValue<T>(key: Key, value: T, codec: Encoder<T>): Bytes {
   try {
     const stored = codec.encode(value);
@@ -24,7 +24,7 @@ export function encodeValue<T>(key: Key, value: T, codec: Encoder<T>): Bytes {
   }
 }
 
-/** @throws CoordinationError COORDINATION_BAD_VALUE, which names the key */
+/** @throws CoordinationError COORDINATION_BAD_VALUE, with the key in its message */
 export function decodeValue<T>({ key, value, modRevision }: KeyValue, codec: Decoder<T>): T {
   try {
     return codec.decode(value);
@@ -69,19 +69,22 @@ export function keyText(key: Key): string {
   return typeof key === 'string' ? key : toBuffer(key).toString();
 }
 
-/** Returns a comparison that holds if `key` has this create revision. 0 means that it is absent. */
+/**
+ * Returns a comparison that is true if the create revision of `key` equals `revision`. If
+ * `revision` is 0, the comparison is true if the key does not exist.
+ */
 export function isCreatedAt(key: Bytes, revision: number) {
   return compare(key, 'createRevision', '=', revision);
 }
 
-/** Like `isCreatedAt`, for the revision of the last change. */
+/** Like `isCreatedAt`, but compares the revision of the key's last change. */
 export function isModifiedAt(key: Bytes, revision = 0) {
   return compare(key, 'modRevision', '=', revision);
 }
 
 export type Operations = NonNullable<Txn['success']>;
 
-/** Returns a transaction that executes `success` if `key` has this create revision. */
+/** Returns a transaction that executes `success` if `key` was created at `revision`. */
 export function ifCreatedAt(key: Bytes, revision: number, ...success: Operations): Txn {
   return { compare: [isCreatedAt(key, revision)], success };
 }

@@ -40,9 +40,9 @@ export interface NodeEvents {
 /** Selects the permissions of a client or a coordinator. */
 export interface AsUser {
   /**
-   * While authentication is enabled, limits calls to the permissions of this user. If the property
+   * While authentication is enabled, calls have only the permissions of this user. If the property
    * is omitted, calls have all permissions. Passing `undefined` or the empty string is an error, so
-   * that a name that is missing by accident never grants everything.
+   * that an accidentally missing user name cannot grant all permissions.
    */
   readonly user?: string;
 }
@@ -51,7 +51,7 @@ export interface AsUser {
 export interface ReadyOptions {
   /** How long to wait, in milliseconds. Default: 30 seconds. */
   readonly timeoutMs?: number | undefined;
-  /** Ends the wait. */
+  /** Cancels the wait. `ready` then rejects with the reason of the signal. */
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -84,17 +84,18 @@ const METRICS_TIMEOUT_MS = 5_000;
 const TAKEOVER_TIMEOUT_MS = 60_000;
 
 /**
- * An application's access to its member of the cluster. Created by {@link startNode}. The member
- * runs in a worker thread of this process, or of another process with the same data directory.
+ * The handle through which an application uses its member of the cluster. It is created by
+ * {@link startNode}. The member runs in a worker thread, either in this process or in another
+ * process that uses the same data directory.
  */
 export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDisposable {
   readonly #link: MemberLink;
   readonly #stopTimeoutMs: number;
   readonly #applicationLogger: Logger | undefined;
   readonly #clock = new BootClock();
-  /** Aborted, with the reason, when the member has failed or the node is closed. */
+  /** Aborted when the member has failed or the node is closed. The abort reason says which. */
   readonly #stopped: AbortController;
-  /** The open clients, each with the coordinator that owns it, or null if none does. */
+  /** Maps each open client to the coordinator that owns it, or to null if it has no coordinator. */
   readonly #open = new Map<ClusterClient, Coordinator | null>();
   #leader: LeaderChange;
   #closing: Promise<void> | null = null;
@@ -125,8 +126,8 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
   }
 
   /**
-   * The id of the member: 16 hexadecimal digits. It changes when a replica of a self-managed
-   * cluster joins again after its removal.
+   * The id of the member, as 16 hexadecimal digits. In a self-managed cluster, the id changes if
+   * this replica is removed from the cluster and later joins again.
    */
   get id(): string {
     return this.status().id;
@@ -137,7 +138,10 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
     return this.status().clusterId;
   }
 
-  /** The URLs for other clients, with the actual ports. Empty without `listenClientUrls`. */
+  /**
+   * The URLs at which the member serves clients over the network. They contain the ports that were
+   * actually bound. The list is empty if the option `listenClientUrls` is not set.
+   */
   get clientUrls(): readonly string[] {
     return this.#link.state.clientUrls;
   }
@@ -171,8 +175,9 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
 
   /**
    * Creates a coordinator for locks, leases, elections, watches and keys. Create one and share it,
-   * because each coordinator stays in memory until you close it or the node. A coordinator renews
-   * its leases in the calling thread, so an application that hangs loses its locks.
+   * because each coordinator stays in memory until it is closed or the node is closed. A
+   * coordinator renews its leases in the application's thread, so an application that hangs loses
+   * its locks.
    *
    * @throws NodeError NODE_CLOSED, or ConfigError for an unknown option or an invalid `user`
    */
@@ -192,7 +197,7 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
   }
 
   /**
-   * Creates a client for the etcd API. It is closed with the node.
+   * Creates a client for the etcd API. Closing the node also closes the client.
    *
    * @throws NodeError NODE_CLOSED, or ConfigError for an unknown option or an invalid `user`
    */
@@ -211,9 +216,9 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
   }
 
   /**
-   * Returns the metrics of the member in the text format of Prometheus, for the application's own
-   * endpoint. Metrics of the process are not included, so they do not collide with the
-   * application's own metrics. This method works even without a leader.
+   * Returns the metrics of the member in the text format of Prometheus, so that the application can
+   * serve them on its own endpoint. Process metrics are left out, because they could collide with
+   * those that the application exports. This method works even if the cluster has no leader.
    *
    * @throws NodeError NODE_CLOSED or NODE_FAILED; ClientError while another process takes the
    *   member over, or if the member does not answer within 5 seconds
@@ -224,7 +229,8 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
 
   /**
    * Transfers the leadership and resolves when this member is not the leader any more.
-   * @param target id or name of a member. Default: the member with the most complete log
+   * @param target the id or name of the member that should become the leader. Default: the member
+   *   with the most complete log
    * @throws MemberError MEMBER_NOT_LEADER, MEMBER_BAD_TRANSFEREE or MEMBER_TIMEOUT; NodeError
    *   NODE_CLOSED or NODE_FAILED; ClientError while another process takes the member over
    */
@@ -235,14 +241,15 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
   }
 
   /**
-   * Repairs a cluster that has lost its majority permanently, as `raftkv repair` does: this member
-   * becomes a new cluster with the data that it has. Call it only when an operator has decided to
-   * repair. Voters that do not answer may merely be partitioned, and any writes that only they have
-   * received are lost in the repair.
+   * Repairs a cluster that has lost its majority permanently, as `raftkv repair` does. This member
+   * forms a new cluster from the data that it has. Call this method only when an operator has
+   * decided to repair the cluster. Voters that do not answer may merely be partitioned, and the
+   * repair loses any writes that reached only those voters.
    *
    * @returns true if `confirm` agreed, in which case the repair is done and the node is ready
-   * @throws NodeError NODE_CANNOT_REPAIR if there is a leader, a majority answers, or another
-   *   member has newer data or is running a repair; the errors of {@link ready}; ClientError
+   * @throws NodeError NODE_CANNOT_REPAIR if there is a leader, if a majority of the voters answer,
+   *   or if another member has newer data or is running a repair. This method can also throw a
+   *   ClientError or any error of {@link ready}.
    */
   async repair(options: RepairOptions): Promise<boolean> {
     const { confirm } = options;
@@ -262,10 +269,11 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
   }
 
   /**
-   * Closes all coordinators, which wait for their work ({@link Coordinator.close}), and then all
-   * clients. If the member runs in this process, the member then transfers its leadership and
-   * stops. If another process uses the same data directory, that process takes the member over. Can
-   * be called several times.
+   * Closes the node. It first closes all coordinators, each of which waits for its running work
+   * (see {@link Coordinator.close}), and then closes all clients. If the member runs in this
+   * process, the member then transfers its leadership and stops. If another process uses the same
+   * data directory, that process takes the member over. It is safe to call this method more than
+   * once.
    * @throws NodeError NODE_CLOSE_TIMEOUT when the member does not stop in time
    */
   close(): Promise<void> {
@@ -277,10 +285,7 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
     return this.close();
   }
 
-  /**
-   * Calls one of the internal methods that the member offers only to the EmbeddedNode objects that
-   * are connected to it.
-   */
+  /** Calls an internal method of the member. Only an EmbeddedNode can call these methods. */
   async #ask(path: string, request: string, timeoutMs: number): Promise<string> {
     const { signal } = this.#stopped;
     const channel = new LinkChannel(this.#link, { endpoint: this.name, clock: this.#clock });
@@ -352,13 +357,14 @@ function toLeaderChange({ id, leader, term }: NodeStatus): LeaderChange {
 }
 
 /**
- * Starts a member of a cluster in a worker thread. Resolves when the member runs, which may be
- * before the cluster has a leader: see {@link EmbeddedNode.ready}. With the option `cluster`, the
- * call first waits, without a time limit, until the replica has joined or bootstrapped a cluster.
+ * Starts a member of a cluster in a worker thread. Resolves when the member is running, which may
+ * be before the cluster has a leader: see {@link EmbeddedNode.ready}. With the option `cluster`,
+ * the call first waits, without a time limit, until the replica has joined or bootstrapped a
+ * cluster.
  *
  * A data directory has one member. Processes that call `startNode` with the same directory share
  * that member, and if the process that runs the member ends, one of the others takes it over. A
- * second call in one process returns the same node.
+ * second call with the same directory in the same process returns the same node.
  *
  * @example
  * ```ts
@@ -368,9 +374,10 @@ function toLeaderChange({ id, leader, term }: NodeStatus): LeaderChange {
  * await coordinator.put('greeting', 'hello');
  * await node.close();
  * ```
- * @throws ConfigError, including when the directory's member already runs with different options;
- *   an error with the code LISTEN_FAILED or STORAGE_...; NodeError NODE_NOT_READY if the process
- *   with the member does not answer for 15 seconds; or the reason of `signal`
+ * @throws ConfigError if the options are invalid or the directory's member is already running with
+ *   different options; an error with the code LISTEN_FAILED or STORAGE_...; NodeError
+ *   NODE_NOT_READY if another process runs the member and does not answer for 15 seconds; or the
+ *   reason of `signal`
  */
 export async function startNode(options: NodeOptions): Promise<EmbeddedNode> {
   const { logger: output = warningLogger(), signal, ...given } = options;

@@ -7,20 +7,20 @@ import { MemberError } from '../member/errors.js';
  *
  * | code               | what happened                                                         |
  * |--------------------|-----------------------------------------------------------------------|
- * | NODE_NOT_READY     | no leader, or the member has not caught up or answered in time        |
+ * | NODE_NOT_READY     | there is no leader, or the member did not catch up or answer in time  |
  * | NODE_CLOSED        | the node was closed, or its start was canceled                        |
  * | NODE_FAILED        | the member has stopped after an error, such as a failed disk          |
  * | NODE_CLOSE_TIMEOUT | the member did not stop in time; its data directory stays locked      |
- * | NODE_CANNOT_REPAIR | a majority answers, or another member has newer data or is repairing  |
+ * | NODE_CANNOT_REPAIR | the repair was refused, for example because a majority is reachable   |
  */
 export type NodeErrorCode =
   'NODE_NOT_READY' | 'NODE_CLOSED' | 'NODE_FAILED' | 'NODE_CLOSE_TIMEOUT' | 'NODE_CANNOT_REPAIR';
 
-/** An error of an embedded member. Calls can also fail with the errors of a client. */
+/** An error of an embedded member. Calls to the member can also fail with a ClientError. */
 export class NodeError extends RaftkvError {
   /** Whether the same call may succeed if it is repeated later. */
   readonly retryable: boolean;
-  /** Always false: these errors do not concern a write. */
+  /** Always false, because a NodeError never comes from a write that may have been applied. */
   readonly maybeApplied = false;
 
   /** @internal */
@@ -36,7 +36,8 @@ export class NodeError extends RaftkvError {
 }
 
 /**
- * An error as plain data, because an Error loses its class and code when sent to another thread.
+ * An error converted to plain data. This is needed because an Error object loses its class and its
+ * code when it is sent to another thread.
  */
 export interface PackedError {
   readonly name: string;
@@ -48,7 +49,7 @@ export interface PackedError {
   readonly cause: PackedError | undefined;
 }
 
-/** Longer chains of causes are cut off. */
+/** The maximum number of nested causes that `packError` keeps. It drops deeper causes. */
 const MAX_CAUSES = 5;
 
 export function packError(thrown: unknown, causes = MAX_CAUSES): PackedError {

@@ -4,11 +4,11 @@ import { Condition } from '../lib/condition.js';
 
 /** The size of the frame prefix: the frame length, the head length and the call id. */
 const PREFIX_BYTES = 4 + 4 + 6;
-/** Frames are collected up to this size, and written with one system call. */
+/** Outgoing frames are collected in a buffer of this size and written with one system call. */
 const CHUNK_BYTES = 64 * 1024;
 /**
- * A sender should pause once it has sent this many bytes in one event loop turn, or once the other
- * side has left this many unread.
+ * A sender should pause once it has sent this many bytes in one event loop turn, or once this many
+ * bytes are waiting for the other side to read them.
  */
 const WINDOW_BYTES = 256 * 1024;
 const EMPTY = Buffer.alloc(0);
@@ -26,11 +26,12 @@ export interface ByteSocket extends Pick<NodeJS.EventEmitter, 'on' | 'once'> {
 }
 
 interface FrameSocketListener<Head> {
-  /** @param body a copy, which the listener may keep */
+  /** @param body a copy of the frame's body, so the listener may keep it */
   onFrame(id: number, head: Head | null, body: Buffer): void;
   /**
-   * Decides when the received frames are read. It must call `read` until `read` returns false, now
-   * or in later event loop turns. Without this method, frames are read at once.
+   * Decides when the received frames are read. The implementation must call `read` repeatedly until
+   * it returns false. It may make these calls immediately or in later event loop turns. If the
+   * listener does not have this method, frames are read as soon as they arrive.
    */
   schedule?(read: (slice: Slice) => boolean): void;
   /** Called when `isFull` has become false. */
@@ -39,8 +40,9 @@ interface FrameSocketListener<Head> {
 }
 
 /**
- * Sends and receives frames on a socket. A frame has the id of a call, an optional head in JSON,
- * and bytes. Frames of one turn of the event loop are written together.
+ * Sends and receives frames on a socket. A frame consists of a call id, an optional JSON header
+ * (the head), and a binary body. Frames that are sent in the same event loop turn are written to
+ * the socket together.
  */
 export class FrameSocket<Sent, Received> {
   /** The output buffer. The frames between #start and #end are not written to the socket yet. */
@@ -49,7 +51,10 @@ export class FrameSocket<Sent, Received> {
   #end = 0;
   #isFlushDue = false;
   #windowBytes = 0;
-  /** Input that was not delivered yet, and the number of bytes missing from its first frame. */
+  /**
+   * `#input` holds the received bytes that have not been delivered yet. `#missingBytes` is the
+   * number of bytes that must still arrive to complete the first frame in `#input`.
+   */
   #input: Buffer[] = [];
   #missingBytes = 0;
   #reading: 'idle' | 'scheduled' | 'paused' = 'idle';
@@ -67,7 +72,7 @@ export class FrameSocket<Sent, Received> {
     socket.once('close', () => listener.onClose());
   }
 
-  /** Whether senders should pause. Those that can wait should do so until `onDrain` is called. */
+  /** Whether senders should pause. A sender that is able to pause should wait for `onDrain`. */
   get isFull(): boolean {
     return this.#windowBytes >= WINDOW_BYTES;
   }
@@ -77,7 +82,10 @@ export class FrameSocket<Sent, Received> {
     return this.socket.writableLength;
   }
 
-  /** Copies `body`. Does nothing when the socket is closed. */
+  /**
+   * Sends a frame. `body` is copied, so the caller may reuse it. If the socket is closed, the frame
+   * is dropped.
+   */
   send(id: number, head: Sent | null, body: Uint8Array = EMPTY): void {
     const text = head === null ? '' : JSON.stringify(head);
     const headBytes = Buffer.byteLength(text);
@@ -128,7 +136,10 @@ export class FrameSocket<Sent, Received> {
     if (wasFull) this.listener.onDrain?.();
   }
 
-  /** Resolves when the frames that have arrived are delivered. The socket pauses until then. */
+  /**
+   * Resolves when all frames received so far have been delivered to the listener. Until then, the
+   * socket is paused, so no further frames arrive.
+   */
   async untilRead(): Promise<void> {
     if (this.#reading !== 'idle') await this.#inputRead.wait();
   }
@@ -145,7 +156,10 @@ export class FrameSocket<Sent, Received> {
     this.socket.pause();
   }
 
-  /** @returns true if complete frames remain */
+  /**
+   * Delivers received frames to the listener until none are left or the time slice is over.
+   * @returns true if there are still complete frames to deliver
+   */
   readonly #read = (slice: Slice): boolean => {
     const input =
       this.#input.length === 1 ? (this.#input[0] as Buffer) : Buffer.concat(this.#input);

@@ -1,7 +1,7 @@
 import { performance } from 'node:perf_hooks';
 /*
- * The node's side of the calls to its member. Each client has its own channel, and all channels
- * share one connection.
+ * This file implements the calling side of the protocol between a node and its member. Each client
+ * has its own channel, and all channels share one connection.
  */
 import {
   type Channel,
@@ -20,12 +20,15 @@ import { EtcdError, Status } from '../rpc/status.js';
 import { type ByteSocket, FrameSocket } from './frames.js';
 import { type CallHead, type MemberHead, NO_CALL, type NodeHead } from './protocol.js';
 
-/** The status of the open calls when the connection ends. A write may have been applied. */
+/**
+ * The status with which open calls fail when the connection ends. A write that fails with this
+ * status may still have been applied.
+ */
 const DISCONNECTED: CallStatus = { code: Status.UNAVAILABLE, message: EtcdError.stopped };
 
 /**
- * If more than this many bytes are queued for the member, it has stopped reading requests, because
- * its process is suspended or hangs.
+ * If more than this many bytes are queued for the member, the node assumes that the member has
+ * stopped reading requests because the member's process is suspended or hung.
  */
 const MAX_QUEUED_BYTES = 256 * 1024 * 1024;
 
@@ -53,7 +56,10 @@ interface LinkChannelOptions {
   readonly user?: string | undefined;
 }
 
-/** The channel of one client to the member of a node. All channels share the node's connection. */
+/**
+ * The channel through which one client calls the node's member. All channels of a node share one
+ * connection.
+ */
 export class LinkChannel implements Channel {
   readonly endpoint: string;
   readonly #calls: Deadlines<OpenCall>;
@@ -72,7 +78,10 @@ export class LinkChannel implements Channel {
     return !this.#closed.aborted && this.link.connection !== null;
   }
 
-  /** Waits while another process takes the member over, or the member's process is suspended. */
+  /**
+   * Waits until the member accepts calls. It accepts none while another process is taking it over,
+   * or while its own process is suspended.
+   */
   async ready(timeoutMs: number, signal?: AbortSignal): Promise<void> {
     const isConnected = () => this.isConnected;
     if (!isConnected()) await this.link.until(isConnected, timeoutMs, signal, this.#closed);
@@ -188,7 +197,10 @@ function toChannelError({ code, message }: CallStatus): ChannelError {
 /** The frames from a member that do not belong to any call. */
 export type Notice = Exclude<MemberHead, { kind: 'end' | 'stopping' }>;
 
-/** The connection from a node to its member. It lasts at most until that member stops. */
+/**
+ * The connection from a node to its member. The connection ends when the member stops, if it has
+ * not been closed earlier.
+ */
 export class MemberConnection {
   readonly closed: Promise<void>;
   readonly frames: FrameSocket<NodeHead, MemberHead>;
@@ -218,8 +230,8 @@ export class MemberConnection {
   }
 
   /**
-   * Returns the id of the call.
-   * @throws ChannelError if the member has stopped reading
+   * Starts a call and returns its id.
+   * @throws ChannelError if the member has stopped reading requests
    */
   start(head: CallHead, call: OpenCall, request?: Uint8Array): number {
     if (this.frames.queuedBytes > MAX_QUEUED_BYTES) throw toChannelError(TOO_MANY_REQUESTS);

@@ -17,7 +17,7 @@ const NOT_JOINED =
   'the replica is not a member yet; if its log says "waiting to join a cluster", ' +
   'use another replica that has data';
 
-/** Creates a client with all permissions for the member in `dataDir`. */
+/** Creates a client that connects to the member in `dataDir` and has all permissions. */
 export function localClient(dataDir: string, options: ClusterClientOptions): ClusterClient {
   const link = new LocalLink(dataDir);
   const channel = new LinkChannel(link, { endpoint: dataDir, clock: link.clock });
@@ -27,8 +27,9 @@ export function localClient(dataDir: string, options: ClusterClientOptions): Clu
 }
 
 /**
- * Connects whenever a call needs the member, so watches and locks survive a restart of the
- * application. Unlike the link of a node, it never starts a member.
+ * The command-line tool's link to a member. It connects whenever a call needs the member, so
+ * watches and locks survive a restart of the application. Unlike `MemberLink`, it never starts a
+ * member.
  */
 class LocalLink implements Link {
   readonly clock = new SystemClock();
@@ -45,8 +46,8 @@ class LocalLink implements Link {
   }
 
   /**
-   * Unlike the link of a node, this does not wait if no member is listening. It resolves at once,
-   * so that the call fails as quickly as with a refused connection.
+   * Unlike `MemberLink.until`, this method resolves at once if no member is listening. The call
+   * then fails as quickly as it would if a network connection were refused.
    */
   async until(isDone: () => boolean, timeoutMs: number, signal?: AbortSignal): Promise<void> {
     if (this.#connection === null) {
@@ -79,9 +80,9 @@ class LocalLink implements Link {
 }
 
 /**
- * Finds the embedded member that this user runs without the `dataDir` option, and returns its
- * temporary data directory.
- * @throws ConfigError if there is no such member, or more than one
+ * Finds the embedded member that the current user has started without the `dataDir` option, and
+ * returns its temporary data directory.
+ * @throws ConfigError if no such member is running, or if more than one is
  */
 export async function findTemporaryMember(): Promise<string> {
   const parent = temporaryDirectories();

@@ -15,7 +15,9 @@ import type { MembershipChange } from './status.js';
 
 /** The delay between connection attempts. */
 const RETRY_MS = 10;
-/** A member that has not repeated its state for this many intervals is considered stopped. */
+/**
+ * A member is considered stopped if it has sent nothing for this many periods of STATE_INTERVAL_MS.
+ */
 const SILENT_INTERVALS = 3;
 const WAITING = 'waiting for the member';
 const NOT_STARTED = 'the member has stopped, and no process has started it again yet';
@@ -38,7 +40,7 @@ interface LinkEvents {
 export class MemberLink extends EventEmitter<LinkEvents> implements Link {
   readonly #log: LimitedLog;
   readonly #clock = new SystemClock();
-  /** Aborted with the error when the link has failed, or with null when it is closed. */
+  /** Aborted when the link ends. The reason is the error if it failed, or null if it was closed. */
   readonly #over = new AbortController();
   readonly #changed = new Condition();
   #connection: MemberConnection | null = null;
@@ -48,8 +50,8 @@ export class MemberLink extends EventEmitter<LinkEvents> implements Link {
   #isStarting = false;
   #silentIntervals = 0;
   /**
-   * Why calls are not possible. It is undefined from the time the member sends a state until it
-   * disconnects or falls silent.
+   * The reason why the node cannot call the member at the moment. It becomes undefined when the
+   * member sends its state, and is set again when the member disconnects or falls silent.
    */
   obstacle: string | undefined = NOT_STARTED;
   #thread: MemberThread | null = null;
@@ -67,7 +69,8 @@ export class MemberLink extends EventEmitter<LinkEvents> implements Link {
   }
 
   /**
-   * Resolves when the member accepts calls. If it rejects, the link's thread has already ended.
+   * Creates a link, and resolves when the member accepts calls. Before rejecting, it waits until
+   * the link's thread has ended.
    * @throws the startup error, or the reason of `signal`
    */
   static async open(
@@ -104,8 +107,8 @@ export class MemberLink extends EventEmitter<LinkEvents> implements Link {
   }
 
   /**
-   * Tells the member that this node is closing. A member that is about to stop then waits for this
-   * node to finish.
+   * Tells the member that this node is closing. If the member is about to stop, it then waits until
+   * this node has finished closing.
    */
   announceClose(): void {
     this.#isClosing = true;
@@ -115,7 +118,8 @@ export class MemberLink extends EventEmitter<LinkEvents> implements Link {
   /**
    * Disconnects, and stops the member if it runs in the thread of this link.
    * @returns false if the member has not stopped in time
-   * @throws the error with which the member has stopped, unless it was reported as `failed`
+   * @throws the error that the member's thread ended with, unless the link has already emitted
+   *   `failed`
    */
   async close(timeoutMs: number): Promise<boolean> {
     this.#end(null);

@@ -1,7 +1,7 @@
 /*
- * The Unix socket of a member. Every connection has all permissions, so the socket is always in a
- * directory that only its owner can enter, and both sides check that. For Windows, see
- * named-pipe.ts.
+ * The Unix socket of a member. Anyone who connects to it gets all permissions, so the socket is
+ * always in a directory that only its owner can enter. Both the member and the node check that the
+ * directory is private. For Windows, see named-pipe.ts.
  */
 import { once } from 'node:events';
 import { chmodSync, lstatSync } from 'node:fs';
@@ -21,12 +21,13 @@ import { connectToPipe, listenOnPipe } from './named-pipe.js';
  */
 const MAX_PATH_BYTES = 103;
 const SOCKET_NAME = 'socket';
-/** Errors of `connect` while no member listens, or while it accepts no connections. */
+/** The error codes of `connect` that mean that no member is listening or accepting connections. */
 const NOT_LISTENING = ['ENOENT', 'ECONNREFUSED', 'ECONNRESET', 'EAGAIN'];
 
 /**
- * The directory that holds the socket and the lock that decides which thread runs the member. It is
- * inside the data directory's `lock` folder, which backups and restores ignore.
+ * Returns the directory that holds the member's socket and a lock. The thread that takes this lock
+ * runs the member. The directory is inside the data directory's `lock` folder, which is ignored by
+ * backups and restores.
  */
 export function nodesDirectory(dataDir: string): string {
   return join(dataDir, 'lock', 'nodes');
@@ -38,7 +39,7 @@ export function memberSocket(dataDir: string): string {
 
 /**
  * Returns the file's stats if it exists and belongs to this user, and null otherwise. Windows does
- * not report the owner, so there every existing file counts as this user's.
+ * not report the owner, so on Windows every existing file is treated as belonging to this user.
  */
 export function ownFile(path: string) {
   try {
@@ -56,9 +57,9 @@ function isPrivateDirectory(path: string): boolean {
 }
 
 /**
- * Makes a directory of this user private again after its permissions were widened, as Kubernetes
- * does for `fsGroup`. A world-writable directory is left unchanged, because it may contain other
- * users' files.
+ * Makes a directory that belongs to this user private again if its permissions were widened.
+ * Kubernetes, for example, widens them when `fsGroup` is set. A world-writable directory is left
+ * unchanged, because it may contain other users' files.
  *
  * @returns whether the directory is private now
  */
@@ -68,7 +69,7 @@ export function makePrivate(path: string): boolean {
   try {
     chmodSync(path, 0o700);
   } catch {
-    // Some file systems have no permissions.
+    // Some file systems do not support permissions.
   }
   return isPrivateDirectory(path);
 }
@@ -77,8 +78,8 @@ export function makePrivate(path: string): boolean {
 export async function connectPrivately(link: string): Promise<Socket | null> {
   if (IS_WINDOWS) return connectToPipe(link);
   const path = await readlink(link).catch(() => link);
-  // Check the socket's owner too, because another user may have created it before the directory
-  // became private.
+  // Check the socket's owner too, because another user may have created the socket before the
+  // directory became private.
   if (!canHaveSocket(path) || ownFile(path) === null) return null;
   const socket = connect({ path });
   try {
@@ -98,9 +99,9 @@ export async function hasEmbeddedMember(dataDir: string): Promise<boolean> {
 }
 
 /**
- * Listens on a socket at the path `link`, replacing any file there. If that path is too long, or
- * its file system supports no sockets or no permissions, the socket is created in a temporary
- * directory, and `link` becomes a symbolic link to it.
+ * Listens on a socket at the path `link`, replacing any file there. If that path is too long, or if
+ * its file system lacks support for sockets or for permissions, the socket is created in a
+ * temporary directory, and `link` becomes a symbolic link to the socket.
  *
  * @returns a function that stops listening and removes the socket
  * @throws ConfigError
@@ -147,9 +148,10 @@ async function listenAt(path: string, onConnection: (socket: Socket) => void): P
 }
 
 /**
- * Removes the socket and its temporary directory. The temporary directory is kept if a member still
- * listens there. That can happen if the data directory is a copy, whose symbolic link points to the
- * socket of the original member.
+ * Removes the file at `link`. If it is a symbolic link, this also removes the socket that it points
+ * to and that socket's temporary directory, unless a member still listens there. A member can still
+ * be listening if the data directory is a copy, because the copied link points to the socket of the
+ * original member.
  */
 async function removeSocket(link: string): Promise<void> {
   const path = await readlink(link).catch(() => null);

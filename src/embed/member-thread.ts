@@ -12,7 +12,7 @@ import { packError, unpackError } from './errors.js';
 import type { MemberPlan } from './node-options.js';
 import type { FromThread, ThreadData, ToThread } from './protocol.js';
 
-/** The file in the package that runs thread/main.ts when it is loaded in a worker thread. */
+/** The path of the worker thread's script in the package. In a worker, it runs thread/main.ts. */
 const PROGRAM = 'dist/program/server.cjs';
 const HEAP_FLAG = /^--max[-_](old|semi)[-_]space[-_]size=/;
 
@@ -22,8 +22,8 @@ const HEAP_FLAG = /^--max[-_](old|semi)[-_]space[-_]size=/;
  */
 export class MemberThread {
   /**
-   * Resolves when the thread has ended. Rejects if the member could not start or stop, has failed,
-   * or if the thread has crashed.
+   * Resolves when the thread has ended. Rejects if the member could not start, failed while running
+   * or could not stop, and also if the thread crashed.
    */
   readonly ended: Promise<void>;
   readonly #worker: Worker;
@@ -75,7 +75,10 @@ export class MemberThread {
     this.#worker.unref();
   }
 
-  /** Always sends an answer, because the thread does not ask again until it has one. */
+  /**
+   * Calls the application's `discover` function for the thread. An answer is sent even if the
+   * function throws or hangs, because the thread does not ask again until it has an answer.
+   */
   async #discover(discover: () => Promise<readonly string[]>): Promise<void> {
     const late = sleep(DISCOVERY_TIMEOUT_MS, undefined, { ref: false }).then(() => {
       throw new Error(`cluster.discover has not returned within ${DISCOVERY_TIMEOUT_MS} ms`);

@@ -15,7 +15,7 @@ import { readFile, rm, writeFile } from 'node:fs/promises';
 import { connect, createServer, type Socket } from 'node:net';
 import { read, send, withinTime } from '../net/handshake.js';
 
-/** The file holds the pipe's name and the two passwords, each of this size. */
+/** The size of each part of the file that holds the pipe's name and the two passwords. */
 const PART_BYTES = 16;
 
 function parsePipeFile(file: Buffer) {
@@ -25,8 +25,8 @@ function parsePipeFile(file: Buffer) {
 }
 
 /**
- * Connects to the pipe that `file` names. Resolves to null if the process that wrote `file` is not
- * listening or does not answer.
+ * Connects to the pipe whose name is stored in `file`. Resolves to null if the process that wrote
+ * `file` is not listening or does not answer.
  */
 export async function connectToPipe(file: string): Promise<Socket | null> {
   try {
@@ -71,7 +71,8 @@ export async function listenOnPipe(
     throw thrown;
   });
   // Remove the file before closing the server. A closed pipe continues to exist while it has
-  // connections, and a new caller that found its name in the file would wait on it all that time.
+  // connections. If a new caller found the pipe's name in the file, it would wait for the pipe
+  // until those connections ended.
   return () => rm(file, { force: true }).finally(() => server.close());
 }
 

@@ -28,7 +28,7 @@ const OMITTED = [
 
 type OmittedOption = (typeof OMITTED)[number];
 
-/** Maps the parsed type of an option to the type in which an application passes it. */
+/** Maps the type that an option has after parsing to the type that an application passes. */
 type Written<T> = T extends readonly HostPort[]
   ? readonly string[]
   : T extends ConfigError | null
@@ -38,28 +38,29 @@ type Written<T> = T extends readonly HostPort[]
       : string;
 
 /**
- * The options of `raftkv server` in camel case. Times are in milliseconds. config/README.md
- * describes them.
+ * The options of `raftkv server`, with their names in camel case. They are described in
+ * config/README.md. Durations are in milliseconds.
  */
 type ServerOptions = {
   readonly [Key in Exclude<OptionKey, OmittedOption>]?: Written<OptionValues[Key]>;
 };
 
 /**
- * A cluster that manages its members itself (docs/how-to/self-managed.md). These options must be
- * the same on all replicas, except for `zone`.
+ * The options for a cluster that adds and removes its members automatically
+ * (docs/how-to/self-managed.md). All options except `zone` must be the same on all replicas.
  */
 export interface ClusterOptions {
   /**
-   * The peer addresses of the replicas as `host:port`, including replicas that are not ready. All
-   * addresses that a name resolves to are used. If this is a function, it is called whenever the
-   * node looks for other replicas.
+   * The peer addresses of the replicas as `host:port`, including replicas that are not ready. If a
+   * host name resolves to several addresses, all of them are used. If this option is a function, it
+   * is called whenever the node looks for other replicas.
    */
   readonly discover: string | readonly string[] | (() => Promise<readonly string[]>);
   /**
-   * At least 32 random characters, with which the replicas authenticate each other and encrypt
-   * their traffic. To rotate the secret, put another one on a second line. This option is required
-   * unless the node has `peerSecretFile` or peer certificates, or listens only on loopback.
+   * A secret of at least 32 random characters. The replicas use it to authenticate each other and
+   * to encrypt their traffic. To rotate the secret, add the new one as a second line of this
+   * string. This option is required unless the node has `peerSecretFile` or peer certificates, or
+   * listens only on loopback.
    */
   readonly secret?: string | undefined;
   /**
@@ -72,43 +73,53 @@ export interface ClusterOptions {
    * Default: the host of the advertised peer URL.
    */
   readonly zone?: string | undefined;
-  /** Bootstraps a cluster if no replica has one. Default: true. */
+  /** Whether this replica may create a new cluster if no replica belongs to one. Default: true. */
   readonly allowBootstrap?: boolean;
 }
 
 /** The options of startNode. The defaults are those of `raftkv server`, except for the URLs. */
 export interface NodeOptions extends ServerOptions {
-  /** Must be one of the names in `initialCluster`. Default with `cluster`: the host name. */
+  /**
+   * The name of the member. If `initialCluster` is set, it must contain this name. If `cluster` is
+   * set, the default is the host name, followed by the peer port unless that port is 2380.
+   */
   readonly name?: string;
   /**
-   * Path to the data directory, which is created if it does not exist. It is optional with
-   * `cluster`, in which case the data is stored in the temporary directory. That data survives a
-   * crash, and is deleted after the member has left the cluster. The member leaves when its last
-   * node is closed.
+   * Path to the data directory, which is created if it does not exist. If `cluster` is set, this
+   * option may be omitted, and the data is then stored in a temporary directory. That directory
+   * survives a crash, and is deleted after the member has left the cluster. A member without
+   * `dataDir` leaves the cluster when its last node is closed.
    */
   readonly dataDir?: string;
   /** The peer URLs of all members, by name. Default: only this member. */
   readonly initialCluster?: Readonly<Record<string, string>>;
-  /** Finds the other replicas and manages the members, instead of `initialCluster`. */
+  /**
+   * Set this instead of `initialCluster` to find the other replicas and manage the membership
+   * automatically.
+   */
   readonly cluster?: ClusterOptions;
   /**
-   * Peer URLs to advertise. Default: the entry in `initialCluster`, or with `cluster` the address
-   * of this machine.
+   * Peer URLs to advertise. The default is this member's entry in `initialCluster`. If `cluster` is
+   * set, the default is the address of this machine.
    */
   readonly advertisePeerUrls?: readonly string[];
   /**
-   * URLs to listen on for peers. Default: `advertisePeerUrls`, and none in a single-member cluster.
-   * With `cluster`: all addresses of this machine, at the port of `discover` or else 2380.
+   * URLs to listen on for peers. The default is `advertisePeerUrls`, but a single-member cluster
+   * does not listen for peers by default.
+   *
+   * If `cluster` is set, the default is to listen on all addresses of this machine, or only on
+   * loopback if `discover` lists only loopback addresses. The port is taken from
+   * `advertisePeerUrls` or, failing that, from `discover`. If neither has a port, it is 2380.
    */
   readonly listenPeerUrls?: readonly string[];
-  /** URLs to listen on for other clients. Default: none. */
+  /** URLs to listen on for clients that connect over the network. Default: none. */
   readonly listenClientUrls?: readonly string[];
   /**
    * A pino logger, `console`, or an object like one of them. Default: errors and important
    * warnings go to `process.emitWarning`.
    */
   readonly logger?: Logger | ConsoleLogger;
-  /** Cancels the start, or closes the node after the start. */
+  /** Aborting this signal cancels the start, or closes the node if it has already started. */
   readonly signal?: AbortSignal;
 }
 
@@ -126,8 +137,8 @@ export interface MemberPlan {
 }
 
 /**
- * The default peer URL of a single-member cluster, which derives its member id and cluster id from
- * this URL, as in `raftkv server`.
+ * The default peer URL of a single-member cluster. As in `raftkv server`, the member id and the
+ * cluster id are derived from this URL.
  */
 const LONE_PEER_URL = 'http://localhost:2380';
 

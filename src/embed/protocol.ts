@@ -5,36 +5,40 @@ import type { MemberPlan, SharedNodeOptions } from './node-options.js';
 import type { MembershipChange, NodeStatus } from './status.js';
 
 /**
- * Increment this with each incompatible change to this file or frames.ts, because processes with
- * different raftkv releases share a member during a reload. The option names in `hello` are part of
- * the protocol too.
+ * Increment this with each incompatible change to this file or frames.ts. The version is needed
+ * because processes with different raftkv releases can share a member while an application is being
+ * reloaded. The option names in `hello` are part of the protocol too.
  */
 export const PROTOCOL_VERSION = 1;
 
-/** The member repeats its state at this interval, so that its nodes notice when it is suspended. */
+/**
+ * The member resends its state at this interval, so that its nodes can notice when the member's
+ * process is suspended.
+ */
 export const STATE_INTERVAL_MS = 1_000;
 
-/** The id of frames that belong to no call. */
+/** The call id that is used in frames that do not belong to any call. */
 export const NO_CALL = 0;
 
 /**
  * A unary method that only nodes can call. The request is the id or name of the new leader in
- * UTF-8, or is empty to let the member choose. The response is null or a PackedError, in JSON.
+ * UTF-8, or is empty to let the member choose. The response is JSON: null on success, or a
+ * PackedError on failure.
  */
 export const TRANSFER_LEADERSHIP = '/raftkv.Node/TransferLeadership';
 
 /** Another method that only nodes can call. It takes an empty request and returns metrics text. */
 export const METRICS = '/raftkv.Node/Metrics';
 
-/** Starts a call. The body of a unary call is its request. */
+/** The head of a frame that starts a call. For a unary call, the frame's body is the request. */
 export interface CallHead {
   readonly kind: 'unary' | 'stream';
   readonly path: string;
   /** If absent, the call has no timeout. */
   readonly timeoutMs: number | undefined;
   /**
-   * The node's `performance.now()` when it sent the call. Absent in a simulation, and if the node
-   * runs release 0.3.0.
+   * The value of `performance.now()` in the node when it sent the call. This field is absent if the
+   * node runs in a simulation or uses release 0.3.0.
    */
   readonly sentAt?: number | undefined;
   readonly requireLeader: boolean | undefined;
@@ -42,11 +46,11 @@ export interface CallHead {
   readonly user: string | undefined;
 }
 
-/** The heads of frames from a node. A frame without a head is a message of a stream. */
+/** The heads of the frames that a node sends. A frame without a head carries a stream message. */
 export type NodeHead =
   | CallHead
   | { readonly kind: 'halfClose' | 'cancel' }
-  /** The sender is the `raftkv` command-line tool, which never takes the member over. */
+  /** Declares that the sender is the `raftkv` command-line tool, which never runs the member. */
   | { readonly kind: 'command' }
   /** The node has begun to close. It will disconnect after it has closed its coordinators. */
   | { readonly kind: 'closing' }
@@ -65,7 +69,7 @@ export type MemberHead =
   /** The first `state` means that the member accepts calls. */
   | { readonly kind: 'state'; readonly state: MemberState }
   | { readonly kind: 'membership'; readonly change: MembershipChange }
-  /** Ends a stream, or a unary call that has failed. */
+  /** Ends a stream. It also ends a unary call if that call has failed. */
   | { readonly kind: 'end'; readonly status: CallStatus | null }
   | { readonly kind: 'stopping' }
   | { readonly kind: 'failed'; readonly error: PackedError };
@@ -74,7 +78,7 @@ export type MemberHead =
 export interface MemberState {
   readonly status: NodeStatus;
   readonly clientUrls: readonly string[];
-  /** Whether `Server.ready` has resolved, and the member still runs. */
+  /** True if `Server.ready` has resolved and the member is still running. */
   readonly isReady: boolean;
   /** Explains why the member has no leader. Null while it has one. */
   readonly whyNoLeader: string | null;
@@ -104,12 +108,12 @@ export interface LogLine {
 /** Messages from the member's worker thread to the application's thread. */
 export type FromThread =
   | { readonly kind: 'log'; readonly line: LogLine }
-  /** Asks for a call of `cluster.discover`. */
+  /** Asks the application's thread to call `cluster.discover`. */
   | { readonly kind: 'discover' }
   /** The thread is about to exit, and has released all its locks and ports. */
   | { readonly kind: 'ended'; readonly error: PackedError | null };
 
-/** Messages to the thread. */
+/** Messages from the application's thread to the member's worker thread. */
 export type ToThread =
   | { readonly kind: 'discovered'; readonly addresses: readonly string[] }
   | { readonly kind: 'discoveryFailed'; readonly error: PackedError }

@@ -10,16 +10,17 @@ interface SharedNode<Node> {
 }
 
 /**
- * The key of the global map from data directories to open nodes. The map is global because
- * development servers evaluate modules again after each edit.
+ * The property of `globalThis` that holds a map from data directories to open nodes. The map is
+ * global so that it survives when a development server reloads this module after an edit.
  */
 const NODES = Symbol.for('raftkv.nodes');
 
 /**
  * Returns the open node of the data directory, or starts one.
- * @param start starts a node, which must abort `stopped` when it fails or begins to close
- * @throws ConfigError if the open node has other options, the error of `start`, or the reason of
- *   `signal`
+ * @param start a function that starts a node. That node must abort `stopped` when it fails or
+ *   begins to close
+ * @throws ConfigError if the open node has different options
+ * @throws the error that `start` throws, or the reason of `signal`
  */
 export async function shareNode<Node>(
   options: MemberPlan['options'],
@@ -84,8 +85,8 @@ export function requireSameMember(
 }
 
 /**
- * Yields each value as JSON with its path, such as `initialCluster.n1`. The JSON of a function is
- * undefined, so functions are not compared.
+ * Yields the path of each option, such as `initialCluster.n1`, together with its value as JSON.
+ * `JSON.stringify` returns undefined for a function, so functions are treated as not set.
  */
 function* flatten(options: object, prefix = ''): Iterable<[string, string | undefined]> {
   for (const [key, value] of Object.entries(options)) {

@@ -1,8 +1,8 @@
 /** A member of the cluster, as `EmbeddedNode.status` lists it. */
 export interface ClusterMember {
-  /** 16 hexadecimal digits. */
+  /** The id of the member, as 16 hexadecimal digits. */
   readonly id: string;
-  /** Empty until the first start of the member. */
+  /** The name of the member. It is empty until the member has started for the first time. */
   readonly name: string;
   /** A learner has all data, but no vote. */
   readonly isLearner: boolean;
@@ -12,30 +12,30 @@ export interface ClusterMember {
   readonly clientUrls: readonly string[];
 }
 
-/** What the member of a node knows about itself and its cluster. */
+/** What a node's member knows about itself and its cluster. */
 export interface NodeStatus {
   /** The id of the member: 16 hexadecimal digits. */
   readonly id: string;
   /** The name of the member. */
   readonly name: string;
-  /** 16 hexadecimal digits. */
+  /** The id of the cluster, as 16 hexadecimal digits. */
   readonly clusterId: string;
   /** The role of the member in Raft. Learners and stopped members are followers. */
   readonly role: 'follower' | 'preCandidate' | 'candidate' | 'leader';
   /** The Raft term. It increases with each election. */
   readonly term: number;
   /**
-   * True if the member has failed, the node is closed, another process is taking the member over,
-   * or the process that runs the member has not answered for three seconds.
+   * True if the member has failed, if the node is closed, if another process is taking over the
+   * member, or if the process that runs the member has not answered for three seconds.
    */
   readonly isStopped: boolean;
   /** The id of the leader, or null if the member knows no leader. */
   readonly leader: string | null;
-  /** The revision of the keys on this member. */
+  /** The current revision of the key-value store on this member. */
   readonly revision: number;
-  /** The last entry of the log that the member knows to be committed. */
+  /** The index of the last log entry that the member knows to be committed. */
   readonly commitIndex: number;
-  /** The last entry of the log that the member has applied. */
+  /** The index of the last log entry that the member has applied. */
   readonly appliedIndex: number;
   /** The size of the key space on disk. */
   readonly dbSizeBytes: number;
@@ -43,7 +43,7 @@ export interface NodeStatus {
   readonly members: readonly ClusterMember[];
 }
 
-/** The argument of the event `leader`. */
+/** The argument of the `leader` event. */
 export interface LeaderChange {
   /** The id of the leader as 16 hexadecimal digits, or null if there is no leader. */
   readonly id: string | null;
@@ -56,7 +56,7 @@ export interface LeaderChange {
   readonly term: number;
 }
 
-/** The argument of the event `membership`. */
+/** The argument of the `membership` event. */
 export interface MembershipChange {
   /**
    * What has changed. `add` adds a replica as a learner, `promote` makes a learner a voter, and
@@ -65,7 +65,7 @@ export interface MembershipChange {
   readonly kind: 'add' | 'promote' | 'demote' | 'remove';
   /** The id of the member that has changed: 16 hexadecimal digits. */
   readonly id: string;
-  /** Its name. Empty until the member has started for the first time. */
+  /** The name of that member. It is empty until the member has started for the first time. */
   readonly name: string;
   /** Why the cluster made the change. The text is meant for humans and may change. */
   readonly reason: string;
@@ -74,12 +74,12 @@ export interface MembershipChange {
 /** What `EmbeddedNode.repair` is about to do. */
 export interface RepairPlan {
   /**
-   * The revision that this member has applied. The repair loses later writes, except those that are
-   * already in this member's log.
+   * The latest revision that this member has applied. Writes after this revision are lost in the
+   * repair, unless they are already in this member's log.
    */
   readonly revision: number;
   /** The names of the voters that do not answer. */
   readonly missing: readonly string[];
-  /** The names of the other members that answer. None of them has newer data. */
+  /** The names of the other members that answer. None of them has newer data than this member. */
   readonly survivors: readonly string[];
 }

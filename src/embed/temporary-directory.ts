@@ -1,8 +1,8 @@
 /*
- * The data directory of a replica without `dataDir`. All processes of the replica derive the same
- * path from their options.
+ * Manages the temporary data directory that a replica uses if `dataDir` is not set. All processes
+ * of the replica derive the same path from their options.
  *
- * Invariant: the directory's files stay as long as the cluster may depend on them
+ * Invariant: the directory's files are kept as long as the cluster may depend on them
  * (docs/design/embedding.md).
  */
 import { createHash, randomBytes } from 'node:crypto';
@@ -25,9 +25,10 @@ export function temporaryDirectory({ name, listenPeerUrls }: ServerConfig): stri
 }
 
 /**
- * Returns the folder that holds all temporary data directories of this user. It may not exist yet.
- * If a folder with the default name belongs to another user or is world-writable, the name gets a
- * numeric suffix. The numbered folder stays in use even after the default name becomes free.
+ * Returns the folder that holds all temporary data directories of this user. The folder may not
+ * exist yet. If a folder with the default name belongs to another user or is world-writable, a name
+ * with a numeric suffix is used instead. That numbered folder stays in use even after the default
+ * name becomes free.
  */
 export function temporaryDirectories(): string {
   const first = firstFolder();
@@ -42,7 +43,10 @@ function firstFolder(): string {
   return join(tmpdir(), `raftkv-${process.geteuid?.() ?? 'user'}`);
 }
 
-/** The existing paths that `temporaryDirectories` may have returned. Other users may own them. */
+/**
+ * Lists the existing folders that have the default name, with or without a numeric suffix. Some of
+ * them may belong to other users.
+ */
 function existingFolders(): string[] {
   return pathsIn(tmpdir()).filter((path) => path.replace(/\.\d+$/, '') === firstFolder());
 }
@@ -84,8 +88,9 @@ export async function prepareTemporaryDirectory(dataDir: string): Promise<void> 
 }
 
 /**
- * Removes the directory. The caller must hold the lock of `nodesDirectory` until this returns.
- * @param isKept selects by name the files to keep. If any file is kept, the directory stays too
+ * Removes the directory. The caller must hold the lock on `nodesDirectory` until this returns.
+ * @param isKept receives a file name, and returns true if that file must be kept. If any file is
+ *   kept, the directory is kept too
  * @returns the paths of the kept files
  */
 export async function removeTemporaryDirectory(

@@ -1,6 +1,6 @@
 import { emitProcessWarning, LimitedLog, type Logger, silentLogger } from '../lib/logger.js';
 
-/** Each message is emitted at most once per this interval. */
+/** The minimum time between two warnings with the same message. */
 const QUIET_MS = 10 * 60_000;
 
 /** These warnings are not emitted, because any deploy, load spike or client can cause them. */
@@ -21,7 +21,10 @@ const ROUTINE = new Set([
   'this process was suspended, or the machine is overloaded',
 ]);
 
-/** For applications without a logger: errors and important warnings become process warnings. */
+/**
+ * Creates the logger that is used if the application provides none. It emits errors and important
+ * warnings as process warnings.
+ */
 export function warningLogger(): Logger {
   const limited = new LimitedLog({ ...silentLogger, warn: emit }, undefined, QUIET_MS);
   const write = (fields: object, message: string): void => {

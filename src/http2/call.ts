@@ -55,9 +55,12 @@ export abstract class Call implements CallContext, SendingCall {
   readonly isFlooding: boolean;
   /** The client has half-closed the stream. */
   hasEnded = false;
-  /** The handler has replied, or the client no longer waits. */
+  /**
+   * Whether the call has ended, either because the handler has replied or because the call was
+   * cancelled or has failed.
+   */
   isOver = false;
-  /** Received bytes that have not been returned to the client's flow control window yet. */
+  /** The number of received bytes that have not been acknowledged with a WINDOW_UPDATE yet. */
   unacknowledgedBytes = 0;
   // The fields of RequestProgress. They are declared up front, so that all calls have the same
   // hidden class in V8.
@@ -65,7 +68,10 @@ export abstract class Call implements CallContext, SendingCall {
   confirmedAt: number | undefined;
   appliedAt: number | undefined;
   #receivedBytes = 0;
-  /** The total decompressed size of the messages that end in the current frame. */
+  /**
+   * The total size, after decompression, of the compressed messages whose last byte is in the
+   * current frame.
+   */
   #inflatedBytes = 0;
   #reader: MessageReader | null = null;
   readonly #begunAt: number;
@@ -121,8 +127,8 @@ export abstract class Call implements CallContext, SendingCall {
   }
 
   /**
-   * Reads the messages in a frame. A frame can contain thousands of them, so reading pauses when
-   * the time slice is over, and continues in a later turn.
+   * Reads the messages in a frame. A frame can contain thousands of messages, so reading pauses
+   * when the time slice is over, and continues in a later turn of the event loop.
    */
   #read(bytes: Buffer, start: number, end: number, isLast: boolean): void {
     if (!this.isLive) return;
@@ -184,21 +190,21 @@ export abstract class Call implements CallContext, SendingCall {
   }
 
   /**
-   * Whether the call can safely fail with `too many requests`, which promises the client that
-   * nothing was or will be executed.
+   * Whether the call can safely fail with `too many requests`. That error promises the client that
+   * the request has not been executed and never will be.
    */
   abstract readonly canBeRejected: boolean;
   abstract readonly isStream: boolean;
   /** The size of a complete message that has not been passed to the handler yet. */
   protected abstract readonly waitingBytes: number;
   protected abstract onMessage(message: Buffer): void;
-  /** The client has half-closed the stream, and all messages were complete. */
+  /** Called when the client has half-closed the stream, unless its last message is incomplete. */
   protected abstract onRequestEnd(): void;
   /** Notifies the handler, once, that the client no longer waits. */
   protected abstract notifyCancelled(): void;
   /**
-   * Called when the server stops. Ends the call if it is waiting for an event, and so might never
-   * end by itself.
+   * Called when the server stops. Ends the call if it is waiting for an event, because such a call
+   * might never end by itself.
    */
   abstract drain(status: CallStatus): void;
   abstract onFlushed(): void;

@@ -13,16 +13,19 @@ export interface ReplyListener {
   onEnd(status: CallStatus): void;
 }
 
-/** The connection, as its calls see it. */
+/** The methods that a call needs from its connection. */
 export interface CallConnection {
   send(call: ClientCall, message: Uint8Array): void;
   /** Sends the end of the request. */
   endRequest(call: ClientCall): void;
-  /** Called when the call has ended. Resets the stream, unless the server has ended it. */
+  /**
+   * Called when the call has ended. Resets the stream, unless the whole request has been sent and
+   * the server has ended the stream.
+   */
   forget(call: ClientCall): void;
 }
 
-/** A call made by a GrpcClient. Messages are queued until its connection is open. */
+/** A call made by a GrpcClient. The call queues its messages until the connection is open. */
 export class ClientCall implements SendingCall {
   readonly isStream = true;
   /** The stream id, or 0 until the connection is open. */
@@ -33,15 +36,15 @@ export class ClientCall implements SendingCall {
   hasEnded = false;
   /** The server has ended the stream. */
   isClosedByServer = false;
-  /** Received bytes that have not been returned to the server's flow control window yet. */
+  /** The number of received bytes that have not been acknowledged with a WINDOW_UPDATE yet. */
   unacknowledgedBytes = 0;
   #connection: CallConnection | null = null;
   #early: Uint8Array[] = [];
   readonly #reader: MessageReader;
 
   /**
-   * @param deadline monotonic time in ms, or Infinity for no deadline
-   * @param onOver called before the listener is notified of the end
+   * @param deadline the deadline as a monotonic time in ms, or Infinity if the call has none
+   * @param onOver called when the call ends, before `listener.onEnd`
    */
   constructor(
     readonly path: string,
@@ -92,7 +95,9 @@ export class ClientCall implements SendingCall {
     if (!this.isOver) this.#reader.push(bytes, start, end);
   }
 
-  /** Ends the call, either with the server's status or early with a local one. */
+  /**
+   * Ends the call. `status` comes from the server, or from this client if it ends the call early.
+   */
   end(status: CallStatus): void {
     if (this.isOver) return;
     this.isOver = true;

@@ -45,18 +45,20 @@ export class ClientConnection implements CallConnection, MessageHeaders, FrameLi
   #lastId = -1;
   #unacknowledgedBytes = 0;
   #initialWindow = DEFAULT_WINDOW;
-  /** Why the connection ends. */
+  /** The reason that is reported when the connection closes. */
   #reason = 'the connection was closed';
   /**
-   * When the server last sent data, and when the unanswered ping was sent (0 if there is none), as
-   * monotonic times in ms. The server's initial SETTINGS are awaited like the answer to a ping.
+   * `#receivedAt` is when data last arrived from the server. `#pingedAt` is when the unanswered
+   * ping was sent, or 0 if there is none. Both are monotonic times in ms. A new connection starts
+   * as if a ping had just been sent, so that the same timeout applies to the server's first
+   * SETTINGS frame.
    */
   #receivedAt = performance.now();
   #pingedAt = this.#receivedAt;
 
   /**
    * @param keepaliveMs how long the server may be silent before it is pinged
-   * @param onClosed called once, when all calls have ended
+   * @param onClosed called once, after the connection has closed and all its calls have ended
    */
   constructor(
     stream: Duplex,
@@ -90,7 +92,7 @@ export class ClientConnection implements CallConnection, MessageHeaders, FrameLi
     this.#control.windowUpdate(0, CONNECTION_WINDOW - DEFAULT_WINDOW);
   }
 
-  /** Whether the server accepts another call. */
+  /** Whether another call can be started on this connection. */
   get isOpen(): boolean {
     return !this.#stream.destroyed && this.#lastId < MAX_STREAM_ID;
   }
@@ -127,7 +129,7 @@ export class ClientConnection implements CallConnection, MessageHeaders, FrameLi
     return now + RESPONSE_MS;
   }
 
-  // Methods of CallConnection, which the calls use
+  // Methods of CallConnection, which are used by ClientCall
 
   send(call: ClientCall, message: Uint8Array): void {
     this.#sender.send(call, message);
@@ -255,7 +257,10 @@ export class ClientConnection implements CallConnection, MessageHeaders, FrameLi
     this.#control.pingAck(payload);
   }
 
-  /** Closes the connection at once. Open calls are not awaited, because their callers retry. */
+  /**
+   * Closes the connection at once. It does not wait for the open calls to finish, because their
+   * callers will retry them.
+   */
   onGoAway(text: string): void {
     this.close(text === '' ? 'the server has ended the connection' : text);
   }

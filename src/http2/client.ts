@@ -11,8 +11,8 @@ import { ClientConnection } from './client-connection.js';
 import { OutputPool } from './output.js';
 
 /**
- * After a failed connection attempt, calls fail at once for the duration of this backoff. It
- * doubles with each attempt.
+ * After a connection attempt has failed, new calls fail at once until a backoff period has passed.
+ * The period doubles with each failed attempt.
  */
 const BACKOFF = { firstMs: 100, maxMs: 1_000 };
 
@@ -28,10 +28,10 @@ export interface Dialed {
 
 export interface GrpcClientOptions {
   /**
-   * Connects to the server, and resolves when HTTP/2 can begin. Rejects with the reason if that
-   * fails.
+   * Connects to the server, and resolves when the connection is ready for HTTP/2. If connecting
+   * fails, it rejects with an error that says why.
    *
-   * @param signal closes the connection, even after it was established
+   * @param signal aborting this signal closes the connection, even if it is already established
    */
   readonly dial: (signal: AbortSignal) => Promise<Dialed>;
   /**
@@ -43,7 +43,7 @@ export interface GrpcClientOptions {
   readonly maxMessageBytes: number;
 }
 
-/** A call has failed. */
+/** The error with which `GrpcClient.call` rejects when a call fails. */
 export class CallError extends Error {
   readonly code: Status;
 

@@ -1,6 +1,9 @@
 import { ConnectionError, ErrorCode } from './frames.js';
 
-/** Large enough for a client to open the maximum number of calls and cancel them all at once. */
+/**
+ * The capacity of the token bucket. It is large enough for a client to open the maximum number of
+ * calls and cancel them all at once.
+ */
 const BURST = 32_768;
 const PER_SECOND = 1_000;
 
@@ -27,15 +30,16 @@ export class FloodGuard {
 }
 
 /**
- * grpc-go's limits: the number of consecutive early pings, and the minimum ping interval while no
- * call is open.
+ * These limits are the same as in grpc-go. MAX_STRIKES is how many pings in a row may arrive too
+ * early. IDLE_MS is the minimum time between pings while no call is open.
  */
 const MAX_STRIKES = 2;
 const IDLE_MS = 2 * 60 * 60 * 1000;
 
 /**
- * `--grpc-keepalive-min-time`, enforced as in etcd: a ping that comes too early is a strike, and
- * the third strike ends the connection. Data sent to the client resets the strikes.
+ * Enforces `--grpc-keepalive-min-time` as etcd does. A ping that arrives too early counts as a
+ * strike, and the third strike ends the connection. The count is reset when the server sends data
+ * to the client.
  */
 export class PingPolicy {
   #strikes = 0;

@@ -1,4 +1,4 @@
-/** Frames of RFC 9113, 6. */
+/** The frame types (RFC 9113, 6). */
 export const FrameType = {
   DATA: 0,
   HEADERS: 1,
@@ -52,11 +52,14 @@ export const FRAME_HEADER_BYTES = 9;
 const SETTING_BYTES = 6;
 export const PING_BYTES = 8;
 export const PRIORITY_BYTES = 5;
-/** The largest payload that is sent and accepted: the default of SETTINGS_MAX_FRAME_SIZE. */
+/**
+ * The maximum payload size of a frame, for both sending and receiving. It is the default value of
+ * SETTINGS_MAX_FRAME_SIZE.
+ */
 export const MAX_FRAME_BYTES = 16_384;
 /** The largest permitted SETTINGS_MAX_FRAME_SIZE (RFC 9113, 6.5.2). */
 const LARGEST_FRAME_BYTES = 2 ** 24 - 1;
-/** The initial and the largest size of a flow control window. */
+/** A flow control window starts at DEFAULT_WINDOW bytes, and must not exceed MAX_WINDOW. */
 export const DEFAULT_WINDOW = 65_535;
 export const MAX_WINDOW = 2 ** 31 - 1;
 /**
@@ -75,7 +78,10 @@ export class ConnectionError extends Error {
   }
 }
 
-/** A stream error: the stream ends with an RST_STREAM, the others continue (RFC 9113, 5.4.2). */
+/**
+ * An error that ends one stream with an RST_STREAM frame. The other streams of the connection
+ * continue (RFC 9113, 5.4.2).
+ */
 export class StreamError extends Error {
   constructor(
     readonly streamId: number,

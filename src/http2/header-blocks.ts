@@ -10,8 +10,8 @@ export const MAX_HEADER_LIST_BYTES = 64 * 1024;
 /** The limit for one encoded header block. */
 const MAX_BLOCK_BYTES = 64 * 1024;
 /**
- * The maximum number of cached header blocks. A client needs one for each combination of method and
- * metadata that it uses.
+ * The maximum number of cached header blocks. Each combination of method and metadata that a client
+ * uses takes one cache entry.
  */
 const MAX_CACHED_BLOCKS = 64;
 /**
@@ -20,24 +20,24 @@ const MAX_CACHED_BLOCKS = 64;
  */
 const MAX_CACHED_BYTES = 16 * 1024;
 /**
- * Longer blocks are not cached: they contain literal values, which are usually different in the
- * next call.
+ * Blocks longer than this are not cached, because they contain literal values, which are usually
+ * different in the next call.
  */
 const MAX_CACHED_BLOCK_BYTES = 64;
 
-/** Decoded headers. Immutable, so calls with equal headers can share one object. */
+/** Decoded headers. The object is immutable, so calls with equal headers can share it. */
 export interface Head {
   /** The size of the headers (RFC 9113, 6.5.2). */
   readonly bytes: number;
 }
 
-/** Joins and decodes the header blocks of one connection. */
+/** Reassembles the header blocks of one connection from their fragments, and decodes them. */
 export class HeaderBlocks<H extends Head> {
   readonly #decoder = new HpackDecoder(MAX_HEADER_LIST_BYTES);
   /**
-   * Caches decoded headers by their encoded block. After the first call of a method, a client
-   * usually sends the same block again, consisting only of references to the dynamic table. Equal
-   * blocks decode to equal headers as long as that table does not change.
+   * Caches decoded headers, with the encoded block as the key. From the second call of a method on,
+   * a client usually sends identical blocks that contain only references to the dynamic table.
+   * Equal blocks decode to equal headers as long as that table does not change.
    */
   readonly #cache = new Map<string, H>();
   #cacheGeneration = 0;
@@ -50,19 +50,24 @@ export class HeaderBlocks<H extends Head> {
   #lastHead: H | null = null;
   /** The stream whose header block is incomplete, or 0 if there is none. */
   openStreamId = 0;
-  /** The flags of the HEADERS frame that began the latest block that was split over frames. */
+  /**
+   * When a header block is split over several frames, this holds the flags of its HEADERS frame.
+   */
   openFlags = 0;
   readonly #fragments = new GrowingBuffer();
 
   /** @param createHead builds the headers from a list of alternating names and values */
   constructor(private readonly createHead: (fields: readonly string[]) => H) {}
 
-  /** The memory of an incomplete block. */
+  /** The number of bytes allocated for the header block that is still being received. */
   get heldBytes(): number {
     return this.#fragments.capacity;
   }
 
-  /** Begins an incomplete block. Only CONTINUATION frames of the same stream may follow. */
+  /**
+   * Starts collecting a block that is split over several frames. Until the block is complete, only
+   * CONTINUATION frames of the same stream may follow.
+   */
   begin(streamId: number, flags: number): void {
     this.openStreamId = streamId;
     this.openFlags = flags;
@@ -75,7 +80,7 @@ export class HeaderBlocks<H extends Head> {
     throw new ConnectionError(ErrorCode.ENHANCE_YOUR_CALM, 'a header block exceeds the size limit');
   }
 
-  /** Ends the incomplete block and returns it. */
+  /** Returns the whole block after its last fragment has been appended. */
   finish(): Buffer {
     this.openStreamId = 0;
     return this.#fragments.take();

@@ -1,8 +1,8 @@
 import { ConnectionError, ErrorCode } from './frames.js';
 
 /**
- * The maximum number of bytes in an integer after its prefix, which gives 28 bits. Valid lengths,
- * table indexes and table sizes are far smaller.
+ * The maximum number of bytes that may follow the prefix of an integer. Each byte carries 7 bits,
+ * so the limit is 28 bits. Valid lengths, table indexes and table sizes are far smaller.
  */
 const MAX_INTEGER_BYTES = 4;
 
@@ -33,7 +33,8 @@ export class HpackDecoder {
   }
 
   /**
-   * Returns names and values, alternating, with one character per byte.
+   * Decodes a block into a list of alternating names and values. Each character of these strings
+   * represents one byte.
    *
    * @throws ConnectionError when the block is malformed.
    */
@@ -54,8 +55,9 @@ export class HpackDecoder {
   }
 
   /**
-   * A block may begin with up to two table size updates: the smallest size since the last block,
-   * and the current one (RFC 7541, 4.2).
+   * Reads the table size updates at the start of a block. There may be up to two: the first gives
+   * the smallest size that the table has had since the previous block, and the second gives its
+   * current size (RFC 7541, 4.2).
    */
   #readTableSizes(): void {
     for (let count = 0; this.#at < this.#end && (this.#peek() & 0xe0) === 0x20; count++) {
@@ -187,13 +189,13 @@ export function fieldBytes(name: string, value: string): number {
 }
 
 /**
- * The kinds of literal field, which differ in whether the receiver adds the field to its dynamic
- * table (RFC 7541, 6.2).
+ * The two kinds of literal field. The receiver adds an INDEXED field to its dynamic table, but not
+ * a NOT_INDEXED field (RFC 7541, 6.2).
  */
 export const INDEXED = 0x40;
 export const NOT_INDEXED = 0x00;
 
-/** A literal field with a literal name. */
+/** Encodes a field whose name and value are both string literals. */
 export function literalField(kind: number, name: string, value: string): Buffer {
   return Buffer.concat([Buffer.from([kind]), stringLiteral(name), stringLiteral(value)]);
 }
@@ -203,7 +205,10 @@ export function stringLiteral(value: string): Buffer {
   return Buffer.concat([integer(0, 7, value.length), Buffer.from(value, 'latin1')]);
 }
 
-/** An integer with a prefix (RFC 7541, 5.1). */
+/**
+ * Encodes an integer (RFC 7541, 5.1). It starts in the low `prefixBits` bits of the first byte, and
+ * `pattern` supplies the other bits of that byte.
+ */
 export function integer(pattern: number, prefixBits: number, value: number): Buffer {
   const prefix = (1 << prefixBits) - 1;
   if (value < prefix) return Buffer.from([pattern | value]);
@@ -223,14 +228,14 @@ class DynamicTable {
   #sizeBytes = 0;
   #limitBytes = DEFAULT_TABLE_BYTES;
 
-  /** @param index 1 is the newest field */
+  /** @param index the position in the table, where the newest field has index 1 */
   at(index: number): HeaderField | undefined {
     return this.#fields[this.#fields.length - index];
   }
 
   /**
-   * Evicts the oldest fields if necessary. A field larger than the table empties it (RFC 7541,
-   * 4.4).
+   * Adds a field, and evicts the oldest fields if the table exceeds its size limit. Adding a field
+   * that is larger than the limit leaves the table empty (RFC 7541, 4.4).
    */
   add(name: string, value: string): void {
     this.#sizeBytes += fieldBytes(name, value);
@@ -253,9 +258,9 @@ class DynamicTable {
 }
 
 /**
- * The Huffman code of RFC 7541, appendix B, as symbols grouped by code length in bits. Codes of the
- * same length are consecutive, and the first one is derived from the last code of the previous
- * length. `numberCodes` computes the codes.
+ * The symbols of the Huffman code (RFC 7541, appendix B), grouped by the length of their codes in
+ * bits. This is enough for `numberCodes` to compute the codes: the codes within a group are
+ * consecutive, and the first code of a group follows from the last code of the previous group.
  */
 const SYMBOLS_BY_LENGTH: readonly (readonly [bits: number, symbols: string | readonly number[]])[] =
   [

@@ -21,8 +21,10 @@ import { type Head, HeaderBlocks } from './header-blocks.js';
  */
 export interface FrameListener<H extends Head> {
   /**
-   * @param flowBytes the size of the frame for flow control, including padding. The data is `bytes`
-   *   from `start` to `end`
+   * Receives a DATA frame. Its data is the part of `bytes` from `start` to `end`.
+   *
+   * @param flowBytes the size of the frame's payload, including padding. This size counts against
+   *   the flow control windows
    */
   onData(
     streamId: number,
@@ -36,7 +38,7 @@ export interface FrameListener<H extends Head> {
   onHeaders(streamId: number, head: H | null, isLast: boolean): void;
   onReset(streamId: number, code: number): void;
   onSetting(setting: number, value: number): void;
-  /** Called after all `onSetting` calls of a frame. */
+  /** Called after `onSetting` has been called for every setting in a SETTINGS frame. */
   onSettings(): void;
   onSettingsAck?(): void;
   onPing(payload: Buffer): void;
@@ -52,7 +54,10 @@ const GOAWAY_BYTES = 8;
 const SETTINGS_COST = 300;
 const STREAM_ERROR_COST = 30;
 
-/** Reads and validates the frames of one connection (RFC 9113, 6), and limits useless ones. */
+/**
+ * Reads and validates the frames of one connection (RFC 9113, 6). It also limits the rate of frames
+ * that have no useful effect.
+ */
 export class IncomingFrames<H extends Head> {
   readonly guard = new FloodGuard();
   readonly #listener: FrameListener<H>;
@@ -86,12 +91,18 @@ export class IncomingFrames<H extends Head> {
     }, preface);
   }
 
-  /** The memory of an incomplete frame and an incomplete header block. */
+  /**
+   * The number of bytes allocated for the frame and the header block that are still being received.
+   */
   get heldBytes(): number {
     return this.#reader.heldBytes + this.#blocks.heldBytes;
   }
 
-  /** See `FrameReader.push`. @throws ConnectionError. After an error, do not call it again */
+  /**
+   * See `FrameReader.push`.
+   *
+   * @throws ConnectionError if a frame is invalid. After an error, do not call this method again
+   */
   push(chunk: Buffer, slice = ENDLESS): number {
     return this.#reader.push(chunk, slice);
   }
@@ -248,8 +259,8 @@ function protocolError(problem: string): ConnectionError {
 }
 
 /**
- * Receives a complete frame. Its payload is `bytes` from `start` to `end`, and may be kept without
- * copying.
+ * Receives a complete frame. The payload is the part of `bytes` from `start` to `end`. The callback
+ * may keep the payload without copying it.
  */
 export type OnFrame = (
   type: number,
@@ -261,7 +272,7 @@ export type OnFrame = (
 ) => void;
 
 /**
- * The time slice is checked only once per this many bytes, because reading the clock after each
+ * The number of bytes to read between two checks of the time slice. Reading the clock after each
  * small frame would cost 3 % of the throughput.
  */
 const BYTES_PER_CHECK = 256;
@@ -273,9 +284,12 @@ const STREAM_ID = 0x7fff_ffff;
 export class FrameReader {
   readonly #onFrame: OnFrame;
   readonly #preface: Buffer;
-  /** Received bytes of the connection preface. */
+  /** How many bytes of the connection preface have been received. */
   #prefaceBytes = 0;
-  /** A buffer for an incomplete frame: first for its header, then for the whole frame. */
+  /**
+   * The buffer for a frame that is still being received. It has room only for the frame header
+   * until that header is complete, and is then replaced by a buffer for the whole frame.
+   */
   #partial: Buffer | null = null;
   #partialBytes = 0;
   #isPaused = false;
@@ -285,16 +299,16 @@ export class FrameReader {
     this.#preface = preface;
   }
 
-  /** The memory of an incomplete frame. */
+  /** The number of bytes allocated for the frame that is still being received. */
   get heldBytes(): number {
     return this.#partial?.length ?? 0;
   }
 
   /**
-   * @param slice reading pauses when this time slice is over
+   * @param slice the time slice. Reading pauses when it is over
    * @returns the number of bytes that were read. The caller must pass the rest again later
-   * @throws ConnectionError if a frame is invalid, and any error from `onFrame`. After an error, do
-   *   not call this method again
+   * @throws ConnectionError if a frame is invalid. Errors from `onFrame` are passed on as well.
+   *   After any error, do not call this method again
    */
   push(chunk: Buffer, slice = ENDLESS): number {
     this.#isPaused = false;
@@ -335,8 +349,8 @@ export class FrameReader {
   }
 
   /**
-   * Continues an incomplete frame, if there is one, with bytes from `chunk`. Returns the position
-   * of the first byte in `chunk` that it has not used.
+   * Adds bytes from `chunk` to the incomplete frame, if there is one. Returns the position of the
+   * first unused byte in `chunk`.
    */
   #complete(chunk: Buffer, from: number): number {
     let at = from;

@@ -4,21 +4,21 @@ import { GrowingBuffer } from '../lib/growing-buffer.js';
 import type { CallStatus } from '../rpc/handlers.js';
 import { Status } from '../rpc/status.js';
 
-/** The prefix of a message: the compressed flag and the length. */
+/** The size of the prefix of a gRPC message, which holds the Compressed-Flag and the length. */
 export const MESSAGE_PREFIX_BYTES = 5;
 const EMPTY = Buffer.alloc(0);
 
 /**
- * `viewOrCopy` returns a view only if the buffer that the view keeps in memory is at most twice the
- * size of the view plus this many bytes.
+ * A view keeps its whole buffer in memory. So `viewOrCopy` returns a view only if the buffer's size
+ * is at most `2 * size + SPARE_BYTES`, where `size` is the size of the view.
  */
 const SPARE_BYTES = 1024;
-/** Up to this size a loop is faster than `Buffer.copy`. */
+/** For this many bytes or fewer, copying in a loop is faster than `Buffer.copy`. */
 const MAX_LOOP_BYTES = 64;
 
 /**
- * Returns a part of `bytes`. It is a copy if a view would retain much more memory than the part
- * itself.
+ * Returns a part of `bytes`, normally as a view. It returns a copy instead if a view would retain
+ * much more memory than the part needs.
  */
 export function viewOrCopy(bytes: Buffer, start: number, end: number): Buffer {
   const size = end - start;
@@ -30,8 +30,8 @@ export function viewOrCopy(bytes: Buffer, start: number, end: number): Buffer {
 }
 
 /**
- * Joins the messages of one call from its DATA frames (Length-Prefixed-Message in the gRPC
- * specification).
+ * Reassembles the messages of one call from its DATA frames. The gRPC specification calls their
+ * format Length-Prefixed-Message.
  */
 export class MessageReader {
   /** Collects the prefix of the next message, and after that the message itself. */
@@ -41,21 +41,22 @@ export class MessageReader {
   #length: number | null = null;
 
   /**
-   * @param onLength called with the length of each message before its content is read. It returns
-   *   false to stop reading
-   * @param onMessage called with the compressed flag, which is not validated, and the message
+   * @param onLength called with the length of each message before its content is read. If it
+   *   returns false, reading stops
+   * @param onMessage called with each message and its Compressed-Flag. The reader does not validate
+   *   the flag
    */
   constructor(
     private readonly onLength: (length: number) => boolean,
     private readonly onMessage: (flag: number, message: Buffer) => void,
   ) {}
 
-  /** The memory of an incomplete message. */
+  /** The number of bytes allocated for the message that is still being received. */
   get heldBytes(): number {
     return this.#received.capacity;
   }
 
-  /** Whether a message is incomplete. */
+  /** Whether a message has been received only in part. */
   get isOpen(): boolean {
     return this.#length !== null || this.#received.length > 0;
   }

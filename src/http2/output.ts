@@ -53,7 +53,7 @@ export class Output {
   readonly #stream: Duplex;
   readonly #pool: OutputPool;
   #block: Block | null = null;
-  /** The first byte in the block that was not flushed. */
+  /** The offset in the block at which the unflushed bytes begin. */
   #from = 0;
   #isScheduled = false;
 
@@ -62,7 +62,9 @@ export class Output {
     this.#pool = pool;
   }
 
-  /** The stream's buffer is full. The stream emits `drain` when it is empty again. */
+  /**
+   * Whether the stream's buffer is full. The stream emits `drain` when the buffer is empty again.
+   */
   get isCongested(): boolean {
     return this.#stream.writableNeedDrain;
   }
@@ -101,8 +103,8 @@ export class Output {
     const from = this.#from;
     if (block.free > from && !this.#stream.destroyed && this.#stream.writable) {
       const frames = block.bytes.subarray(from, block.free);
-      // Copy small writes that the stream must buffer. Otherwise a few bytes that the client does
-      // not read would keep a whole block in memory.
+      // If the stream has to buffer a small write, give it a copy. Otherwise a few bytes that the
+      // other end does not read would keep a whole block in memory.
       const isCopied = this.#stream.writableLength > 0 && frames.length < MIN_LEFT_BYTES;
       this.#stream.write(isCopied ? Buffer.from(frames) : frames);
       // If the socket has buffered nothing, the operating system has copied the bytes, and the

@@ -13,8 +13,8 @@ import {
 import type { MessageHeaders } from './sender.js';
 
 /**
- * Static table references for the field `:status: 200`, and for the name `:status` followed by a
- * literal value.
+ * References to the static table. STATUS_200 encodes the whole field `:status: 200`. STATUS_NAME
+ * encodes only the name `:status`, and must be followed by a literal value.
  */
 const STATUS_200 = 0x88;
 const STATUS_NAME = 0x08;
@@ -35,8 +35,8 @@ const MESSAGE_FIELD = 'grpc-message';
 const TABLE_BYTES =
   fieldBytes(TYPE_NAME, TYPE) + fieldBytes(ACCEPT_NAME, ACCEPT) + fieldBytes(STATUS_FIELD, '0');
 /**
- * Longer messages are truncated, so that a header block always fits into one frame.
- * Percent-encoding can triple the length.
+ * Status messages longer than this are truncated, so that a header block always fits into one
+ * frame, even if percent-encoding triples the length of the message.
  */
 const MAX_MESSAGE_BYTES = 4_000;
 
@@ -51,9 +51,9 @@ const HEADERS_NOT_INDEXED = Buffer.concat([
   literal(NOT_INDEXED, ACCEPT_NAME, ACCEPT),
 ]);
 /**
- * The same headers as references to the dynamic table. Adding `grpc-status: 0` to the table shifts
- * their indexes. HEADERS_NEWEST is used until that field is added, and HEADERS_BEFORE_STATUS
- * afterwards.
+ * The same headers as above, but encoded as references to the dynamic table. There are two
+ * versions, because adding `grpc-status: 0` to the table shifts the indexes of the other fields.
+ * HEADERS_NEWEST is used until that field is added, and HEADERS_BEFORE_STATUS afterwards.
  */
 const HEADERS_NEWEST = Buffer.from([STATUS_200, NEWEST + 1, NEWEST]);
 const HEADERS_BEFORE_STATUS = Buffer.from([STATUS_200, NEWEST + 2, NEWEST + 1]);
@@ -76,8 +76,8 @@ export class ReplyHeaders implements MessageHeaders {
   #hasHeaders = false;
   #hasOk = false;
   /**
-   * A table size update that the client has requested, to be sent at the start of the next block
-   * (RFC 7541, 4.2).
+   * The table size update to send at the start of the next block. It is set when the client changes
+   * SETTINGS_HEADER_TABLE_SIZE (RFC 7541, 4.2).
    */
   #prefix: Buffer | null = null;
 
@@ -101,11 +101,15 @@ export class ReplyHeaders implements MessageHeaders {
     return this.#block(HEADERS_LITERAL);
   }
 
-  /** The trailers of a reply. They come after the last message. @param status null means success */
+  /**
+   * Encodes the trailers of a reply, which come after the last message.
+   *
+   * @param status the status of a failed call, or null if the call succeeded
+   */
   trailers(status: CallStatus | null): Buffer {
     if (status) return this.#block(failureTrailers(status));
-    // Do not add grpc-status to the table before the headers are in it, because the constant table
-    // references above assume that order.
+    // Do not add grpc-status to the table before the headers are in it, because the table
+    // references in the constants above assume that the headers are added first.
     if (this.#tableBytes < TABLE_BYTES || !this.#hasHeaders) return this.#block(OK_NOT_INDEXED);
     if (this.#hasOk) return OK_NEWEST;
     this.#hasOk = true;
@@ -145,7 +149,10 @@ function failureTrailers(status: CallStatus): Buffer {
   return Buffer.concat([code, literal(NOT_INDEXED, MESSAGE_FIELD, percentEncoded(status.message))]);
 }
 
-/** UTF-8 in percent-encoding, as the gRPC specification requires for `grpc-message`. */
+/**
+ * Encodes `message` as percent-encoded UTF-8, as the gRPC specification requires for
+ * `grpc-message`.
+ */
 function percentEncoded(message: string): string {
   if (message.length <= MAX_MESSAGE_BYTES && /^[ -$&-~]*$/.test(message)) return message;
   const bytes = Buffer.alloc(MAX_MESSAGE_BYTES);
@@ -161,12 +168,12 @@ function percentEncoded(message: string): string {
 /** The headers or the trailers of a reply, as a client reads them. */
 export class ReplyHead implements Head {
   readonly bytes: number;
-  /** Null in trailers. */
+  /** The value of `:status`. It is null in trailers, which do not have this field. */
   readonly httpStatus: string | null;
   /** How the call ended. Null in the initial headers, which are followed by messages. */
   readonly status: CallStatus | null;
 
-  /** @param fields names and values, alternating */
+  /** @param fields a list of alternating header names and values */
   constructor(fields: readonly string[]) {
     const values = new Map<string, string>();
     let bytes = 0;

@@ -34,9 +34,12 @@ export class RequestHead implements Head {
   isGrpc = false;
   /** The compression of the messages (`grpc-encoding`). */
   encoding = 'identity';
-  /** From `grpc-timeout`: Infinity without that header, NaN if it is malformed. */
+  /**
+   * The value of `grpc-timeout`. It is Infinity if the header is absent, and NaN if the header is
+   * malformed.
+   */
   timeoutMs = Infinity;
-  /** From `content-length`, or -1 without that header. */
+  /** The value of `content-length`, or -1 if the header is absent. */
   contentLength = -1;
   /** Why the request is malformed (RFC 9113, 8.1.1), or null if it is valid. */
   malformed: string | null = null;
@@ -67,8 +70,8 @@ export class RequestHead implements Head {
   }
 
   /**
-   * Why the fields are not valid as trailers, which must have no pseudo-headers (RFC 9113, 8.1).
-   * Null if they are valid.
+   * The reason why these fields are not valid as trailers, or null if they are valid. Trailers must
+   * not contain pseudo-headers (RFC 9113, 8.1).
    */
   get trailerProblem(): string | null {
     if (this.#hasPseudoHeader) return 'a pseudo-header in trailers';
@@ -76,8 +79,8 @@ export class RequestHead implements Head {
   }
 
   /**
-   * The first value of a metadata key, which must be in lower case. Decodes the base64 values of
-   * keys that end in `-bin`.
+   * Returns the first value of the metadata key `key`. Pass the key in lower case. If it ends in
+   * `-bin`, the value is decoded from base64.
    */
   metadata(key: string): string | undefined {
     const fields = this.#metadata;
@@ -126,7 +129,7 @@ export class RequestHead implements Head {
   }
 }
 
-/** Parses a `grpc-timeout`. NaN if it is malformed. */
+/** Converts the value of a `grpc-timeout` header to ms. Returns NaN if it is malformed. */
 function parseTimeout(value: string): number {
   const [, digits, unit = ''] = TIMEOUT.exec(value) ?? [];
   return Number(digits) * (MS_PER_UNIT[unit] ?? NaN);
@@ -140,8 +143,8 @@ export interface CallerHeaders {
 }
 
 /**
- * Static table references for `:method: POST`, for both values of `:scheme`, and for names that are
- * followed by a literal value.
+ * References to entries of HPACK's static table. The first three each stand for a whole header. The
+ * last two stand only for a header name, and must be followed by a literal value.
  */
 const METHOD_POST = 0x83;
 const SCHEME_HTTP = 0x86;
@@ -150,10 +153,10 @@ const AUTHORITY_NAME = 0x01;
 const PATH_NAME = 0x04;
 
 /**
- * Encodes the headers of a call. It does not use the dynamic table, which would save little: new
- * calls are rare, because frequent messages share one streaming call.
+ * Encodes the headers of a call without using HPACK's dynamic table. The table would save little
+ * because new calls are rare: messages that are sent frequently all use one streaming call.
  *
- * @param timeoutMs Infinity for no deadline
+ * @param timeoutMs Infinity if the call has no deadline
  */
 export function requestHeaders(path: string, caller: CallerHeaders, timeoutMs: number): Buffer {
   const fields: (readonly [name: string, value: string])[] = [

@@ -28,15 +28,15 @@ export interface SendingCall {
 }
 
 /**
- * Encodes the headers and trailers around the messages of a call. Each block is sent immediately,
- * so blocks go out in the order in which they are encoded.
+ * Encodes the header blocks that are sent before and after the messages of a call. Each block is
+ * sent immediately, so blocks go out in the order in which they are encoded.
  */
 export interface MessageHeaders {
   /** The block to send before the first message. */
   headers(streamId: number): Buffer;
   /**
-   * The block to send after the last message. If it is null, an empty DATA frame ends the call,
-   * which is how a request ends.
+   * Returns the block to send after the last message. If it returns null, an empty DATA frame is
+   * sent instead. Clients end their requests in that way.
    *
    * @param status null means success
    */
@@ -63,12 +63,13 @@ export class Sender {
   #window = DEFAULT_WINDOW;
   #initialWindow = DEFAULT_WINDOW;
   /**
-   * Calls with queued bytes that are waiting only for the connection. Calls that wait for their own
-   * stream's window are left out, so that `pump` need not visit them.
+   * The calls that have queued bytes and are waiting only for the socket or for the flow control
+   * window of the connection. Calls that wait for the window of their own stream are left out, so
+   * that `pump` need not visit them.
    */
   readonly #ready = new Set<SendingCall>();
 
-  /** @param owner the connection to which queued messages are charged */
+  /** @param owner the connection whose memory budget is charged for queued messages */
   constructor(
     output: Output,
     headers: MessageHeaders,
@@ -204,7 +205,7 @@ export class Sender {
     else call.onFlushed();
   }
 
-  /** @param bytes negative after bytes were written or discarded */
+  /** @param bytes the change in queue size, which is negative if bytes were written or discarded */
   #countQueued(call: SendingCall, bytes: number): void {
     this.queuedBytes += bytes;
     if (!call.isStream) this.queuedReplyBytes += bytes;
@@ -283,8 +284,8 @@ interface Part {
 /** The queued messages of one call and the flow control window of its stream. */
 export class Outgoing {
   /**
-   * The flow control window of the stream. Negative if the client has reduced
-   * SETTINGS_INITIAL_WINDOW_SIZE (RFC 9113, 6.9.2).
+   * The flow control window of the stream. It can become negative when the other end of the
+   * connection reduces SETTINGS_INITIAL_WINDOW_SIZE (RFC 9113, 6.9.2).
    */
   window: number;
   /** Queued bytes. */
@@ -299,7 +300,7 @@ export class Outgoing {
   #parts: Fifo<Part> | null = null;
   /** The last part, if it holds concatenated small messages. */
   #joined: Part | null = null;
-  /** Bytes of the first part that were taken. */
+  /** How many bytes `take` has already consumed from the first part in the queue. */
   #taken = 0;
 
   constructor(window: number) {
@@ -329,8 +330,8 @@ export class Outgoing {
    */
   #joinedWith(size: number, parts: Fifo<Part>): Part {
     if (this.#joined && this.#joined.end + size <= this.#joined.bytes.length) return this.#joined;
-    // Size the buffer by what is already queued, so that a single small message takes little
-    // memory.
+    // The size of the new buffer depends on how many bytes are already queued, so that a single
+    // small message takes little memory.
     const bytes = Buffer.allocUnsafeSlow(Math.max(size, Math.min(this.bytes, MAX_JOINED_BYTES)));
     this.#joined = { bytes, end: 0 };
     parts.push(this.#joined);

@@ -46,12 +46,15 @@ import { UnaryCall } from './unary-call.js';
 const CONNECTION_WINDOW_BYTES = 16 * 1024 * 1024;
 /** A client that sends no SETTINGS within this time is disconnected. */
 const HANDSHAKE_MS = 30_000;
-/** A call that its client resets within this time counts as a rapid reset (CVE-2023-44487). */
+/**
+ * If a client resets a call within this time after opening it, the reset counts as a rapid reset
+ * (CVE-2023-44487).
+ */
 const RAPID_RESET_MS = 100;
 /** How long the connection may stay half-closed after the server has ended it. */
 const LINGER_MS = 1_000;
 
-/** The memory that a waiting chunk of input needs besides its bytes. */
+/** The memory overhead of each chunk of input that is waiting to be read. */
 const CHUNK_BYTES = 256;
 /**
  * A connection counts as flooding the member if it has opened more than FLOOD_CALLS calls since its
@@ -66,8 +69,8 @@ const EMPTY = Buffer.alloc(0);
 const UNAUTHENTICATED_LIMIT = new ReceiveLimit(0);
 
 /**
- * The server's end of an HTTP/2 connection (RFC 9113), as far as gRPC needs it. This is a hot path,
- * so it creates no object per frame and uses no promises.
+ * The server's end of an HTTP/2 connection (RFC 9113). It implements only the parts of HTTP/2 that
+ * gRPC needs. This code is a hot path, so it creates no object per frame and uses no promises.
  */
 export class ServerConnection implements Connection, FrameListener<RequestHead>, Evictable {
   readonly sender: Sender;
@@ -75,11 +78,14 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
   memory: ConnectionMemory;
   /** The size limit for a message. */
   limit: ReceiveLimit;
-  /** When the input that is being read was received (monotonic time in ms). */
+  /** The time at which the chunk of input that is now being read arrived (monotonic, in ms). */
   receivedAt = 0;
-  /** How long that input has waited to be read. */
+  /** How long the current chunk of input waited between arriving and being read. */
   unreadMs = 0;
-  /** Whether the connection floods the member (see FLOOD_CALLS) as the current call is opened. */
+  /**
+   * Whether the connection was flooding the member when its latest call was opened. See FLOOD_CALLS
+   * for what counts as flooding.
+   */
   isFlooding = false;
   #lastReceivedAt = performance.now();
   readonly #stream: Duplex;
@@ -90,30 +96,31 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
   readonly #calls = new SeededMap<number, Call>();
   /** The highest stream id that the client has used. */
   #lastId = 0;
-  /** The highest stream id that was refused because of overload. Its request may still arrive. */
+  /**
+   * The highest id of a stream that was refused because of overload. DATA frames for a refused
+   * stream may still arrive.
+   */
   #lastShedId = 0;
-  /** Received bytes that have not been returned to the client's flow control window yet. */
+  /** The number of bytes received since the last WINDOW_UPDATE for the connection. */
   #unacknowledgedBytes = 0;
   /**
-   * The client's SETTINGS_INITIAL_WINDOW_SIZE. Applied once per SETTINGS frame, which may contain
-   * it many times.
+   * The client's SETTINGS_INITIAL_WINDOW_SIZE. A SETTINGS frame may repeat this setting many times,
+   * so only the last value in each frame is applied.
    */
   #initialWindow = DEFAULT_WINDOW;
-  /** Set once `authenticateEarly` has begun its check. */
+  /** Cancels the check that `authenticateEarly` has begun. It is undefined until a check begins. */
   #cancelEarlyCheck: (() => void) | undefined;
   /** Input that is waiting for this connection's next time slice. */
   #input = new Fifo<{ bytes: Buffer; readonly receivedAt: number }>();
-  /** The memory of that input, without the chunk that is being read. */
+  /** The memory that `#input` uses, not counting the bytes of the chunk that is being read. */
   #unreadBytes = 0;
-  /**
-   * `#idBeforeBacklog` is the value that `#lastId` had when input began to queue up. `#scheduledAs`
-   * is the owner in whose scheduler queue the task that reads this input is waiting.
-   */
+  /** The value that `#lastId` had when input began to queue up. */
   #idBeforeBacklog = 0;
+  /** The scheduler has a queue per owner. `#readInput` waits in the queue of this owner. */
   #scheduledAs = MEMBER;
   /** Reads the rest of an interrupted frame. It must run before `#input` is read. */
   #resumeFrame: (() => void) | null = null;
-  /** The part of `memory` that does not belong to calls. */
+  /** The number of bytes charged to `memory` for the connection itself, not for its calls. */
   #ownBytes = 0;
   /** Whether the connection closes after its last call. */
   #isDraining = false;
@@ -124,13 +131,14 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
   #isClosed = false;
   /** Null if clients may ping as often as they like. */
   readonly #pingPolicy: PingPolicy | null;
-  /** `sender.sentFrames` at the client's last ping. */
+  /** The value that `sender.sentFrames` had when the client's last ping arrived. */
   #sentFramesAtPing = 0;
   /**
-   * When the unanswered ping was sent (0 if there is none), and when the connection will be
-   * destroyed, as monotonic times in ms.
+   * When the server sent a ping that is still unanswered (monotonic time in ms), or 0 if there is
+   * no such ping.
    */
   #pingedAt = 0;
+  /** When the connection will be destroyed (monotonic time in ms). */
   #endsAt = this.#lastReceivedAt + HANDSHAKE_MS;
 
   /** @param onClosed called once, when the stream is closed */
@@ -156,7 +164,7 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
       this.#countMemory();
     });
     stream.on('error', () => stream.destroy());
-    // A client that half-closes its connection no longer waits for replies.
+    // When a client half-closes its connection, assume that it no longer waits for replies.
     stream.on('end', () => this.#close());
     stream.on('close', () => {
       this.#close();
@@ -175,8 +183,8 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
   }
 
   /**
-   * Refuses new calls, ends calls that wait for an event with `status`, and closes the connection
-   * after the last call.
+   * Refuses new calls, and closes the connection once the last call has ended. Streams, and unary
+   * calls that are waiting for an event, are ended at once with `status`.
    */
   drain(status: CallStatus): void {
     if (this.#isClosed) return;
@@ -256,8 +264,8 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
    * not read.
    */
   #countMemory(): void {
-    // Count unsent bytes only while the stream is congested, because only then does a `drain` event
-    // follow to release them.
+    // Count unsent bytes only while the stream is congested. Otherwise no `drain` event would
+    // follow, and nothing would release them from the budget.
     const unsentBytes = this.#output.isCongested ? this.#stream.writableLength : 0;
     const bytes = this.#frames.heldBytes + this.#unreadBytes + unsentBytes;
     const more = bytes - this.#ownBytes;
@@ -265,28 +273,29 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
     if (more !== 0) this.memory.add(more);
   }
 
-  // Methods that the calls use
+  // Methods used by the calls on this connection
 
   /**
-   * Whether there is enough memory to begin or continue a read request with a reply of this size.
+   * Whether there is enough memory to begin or continue serving a read request whose reply has the
+   * size `bytes`.
    */
   hasRoom(bytes: number): boolean {
     return !this.memory.isSlow(this.sender.queuedReplyBytes) && this.memory.hasRoom(bytes);
   }
 
   /**
-   * Whether streams should send less. Unlike `hasRoom`, this counts the bytes queued for streams.
-   * Those bytes must not hold up read requests, because a client may wait for the reply to a read
-   * before it consumes its watch events.
+   * Whether streaming calls should slow down. This includes the bytes that are queued for streaming
+   * calls. `hasRoom` ignores those bytes so that they cannot hold up read requests, because a
+   * client may wait for the reply to a read before it consumes its watch events.
    */
   get isSlow(): boolean {
     return this.memory.isSlow(this.sender.queuedBytes);
   }
 
   /**
-   * Authenticates the client from the headers of a request that arrives in parts. This cannot wait
-   * for a complete request, because a client may interleave many large requests, which together
-   * need more memory than an unauthenticated client may use.
+   * Authenticates the client from the headers of a request whose body has not fully arrived.
+   * Authentication cannot wait for a complete request, because a client may interleave many large
+   * requests. Together, they could need more memory than an unauthenticated client may use.
    */
   authenticateEarly(call: UnaryContext): void {
     if (this.memory.isAuthenticated) return;
@@ -307,7 +316,10 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
     memory.onUser?.();
   }
 
-  /** Calls `resume` in a later turn, before the next frame is read. */
+  /**
+   * Pauses in the middle of the current frame. `resume` is called later to process the rest of that
+   * frame, before the next frame is read.
+   */
   interruptFrame(resume: () => void): void {
     this.#resumeFrame = resume;
     this.#frames.pause();
@@ -343,9 +355,9 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
   // Input from the client
 
   /**
-   * Takes input from the socket even while earlier input is still queued, and records when it
-   * arrived. The time that a request spends in the socket cannot be measured, so an overloaded
-   * member that left requests there would not notice that their deadlines have passed.
+   * Takes input from the socket even while earlier input is still queued, and records when the new
+   * input arrived. The member cannot measure how long a request waits in the socket. If an
+   * overloaded member left requests there, it would not notice that their deadlines have passed.
    */
   #onChunk(bytes: Buffer): void {
     if (this.#isClosed) return;
@@ -387,15 +399,17 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
     if (mayReceive && this.#stream.isPaused()) this.#stream.resume();
     this.#countMemory();
     if (!this.#hasInput || memory.owner === this.#scheduledAs) return this.#hasInput;
-    // The client has authenticated meanwhile, so schedule the remaining input under its user.
+    // The client has authenticated since this task was scheduled, so move the task to the scheduler
+    // queue of the client's user.
     this.#scheduledAs = memory.owner;
     memory.budget.scheduler.defer(memory.budget.workClass, memory.owner, this.#readInput);
     return false;
   };
 
   /**
-   * Frees the queued input of a closed connection. A pending write can keep the connection in
-   * memory, and the input would then use memory that is no longer charged to the budget.
+   * Frees the queued input of a closed connection. A pending write can keep the connection object
+   * alive. Unless the input is freed, it would then use memory that is no longer charged to the
+   * budget.
    */
   #discardInput(): void {
     this.#input = new Fifo();
@@ -403,7 +417,7 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
     this.#resumeFrame = null;
   }
 
-  /** Reads the oldest chunk until it ends or the time slice is over. */
+  /** Reads the oldest chunk of input. Stops early if the time slice is over. */
   #readChunk(): void {
     const chunk = this.#input.first;
     if (!chunk) return;
@@ -459,8 +473,9 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
   }
 
   /**
-   * Checks a frame for a stream that is not open. The frame is allowed if the stream was open
-   * earlier, because the client may have sent it before it learned that the call had ended.
+   * Called when a frame arrives for a stream that is not open. The frame is allowed if the stream
+   * was open earlier, because the client may have sent the frame before it learned that the call
+   * had ended.
    *
    * @throws ConnectionError
    */
@@ -593,7 +608,7 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
 
   // Closing the connection
 
-  /** Closes the connection after a protocol error by the client or a bug in the server. */
+  /** Closes the connection because the client violated the protocol or the server has a bug. */
   #fail(thrown: unknown): void {
     if (thrown instanceof ConnectionError) {
       const { errorCode, message } = thrown;
@@ -632,7 +647,7 @@ function refused(streamId: number): StreamError {
   return new StreamError(streamId, ErrorCode.REFUSED_STREAM, 'no more calls');
 }
 
-/** A client may end a call with trailers. Valid ones are ignored. */
+/** A client may end a call with trailers. They are validated, but their content is not used. */
 function onTrailers(call: Call, head: RequestHead | null, isLast: boolean): void {
   if (call.hasEnded) {
     throw new StreamError(call.id, ErrorCode.STREAM_CLOSED, 'HEADERS after the end');

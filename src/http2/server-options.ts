@@ -10,7 +10,7 @@ export interface GrpcServerOptions {
   readonly tables: readonly ServiceTable[];
   /** Converts an error that a handler throws into the status that the client sees. */
   readonly toStatus: (error: Error) => CallStatus;
-  /** The largest request that may enter the log (`--max-request-bytes`). */
+  /** The maximum size of a request that is written to the Raft log (`--max-request-bytes`). */
   readonly maxRequestBytes: number;
   /** The flow control window for the DATA of one call. */
   readonly windowBytes?: number;
@@ -28,7 +28,7 @@ export interface GrpcServerOptions {
    * a caller, the caller is charged to `budget` and may send only small messages.
    */
   readonly memberBudget?: MemoryBudget | null;
-  /** Calls that one connection may have open at a time. */
+  /** The maximum number of calls that one connection may have open at a time. */
   readonly maxConcurrentStreams?: number;
 }
 

@@ -28,12 +28,12 @@ const MAX_CONCURRENT_STREAMS = 32_768;
  */
 const CHECK_INTERVAL_MS = 100;
 
-/** A gRPC server over connections that a listener has accepted. */
+/** A gRPC server. It does not listen itself, but serves connections that a listener accepted. */
 export class GrpcServer {
   readonly #context: ServerContext;
   readonly #connections = new Set<ServerConnection>();
   #checking: NodeJS.Timeout | null = null;
-  /** The status for calls that end because the server stops, or null if it is not stopping. */
+  /** The status for calls that are ended by a shutdown. It is null until the shutdown begins. */
   #stopStatus: CallStatus | null = null;
   #onDrained: () => void = () => undefined;
 
@@ -96,9 +96,10 @@ export class GrpcServer {
   }
 
   /**
-   * Begins a graceful shutdown. New calls are refused. Streams, and unary calls that wait for an
-   * event, end with `status`. Resolves when the last call has been answered and every connection is
-   * closed, which may never happen if a client does not read.
+   * Begins a graceful shutdown. New calls are refused. Streams, and unary calls that are waiting
+   * for an event, are ended with `status`. The promise resolves when the last call has been
+   * answered and every connection is closed. If a client does not read its replies, it may never
+   * resolve.
    */
   drain(status: CallStatus): Promise<void> {
     return new Promise((resolve) => {
@@ -110,14 +111,17 @@ export class GrpcServer {
   }
 
   /**
-   * Ends all calls with `status` before their connections are destroyed. Otherwise clients choose a
-   * status themselves, and grpc-js may choose INTERNAL.
+   * Ends all calls with `status`. Call this before destroying the connections. Otherwise each
+   * client library chooses a status itself, and grpc-js may choose INTERNAL.
    */
   failCalls(status: CallStatus): void {
     for (const connection of this.#connections) connection.failCalls(status);
   }
 
-  /** Runs the next check at a tick of TickClock, so that it adds no wake-up to an idle member. */
+  /**
+   * Schedules the next check to coincide with a tick of TickClock, so that the check does not wake
+   * an idle member an extra time.
+   */
   #scheduleCheck(): void {
     const now = performance.now();
     const delayMs = nearestTick(now + CHECK_INTERVAL_MS) - now;
@@ -144,7 +148,8 @@ export class GrpcServer {
 }
 
 /**
- * Returns the status for calls of unknown methods, with the texts of grpc-go.
+ * Returns a function that gives the status for a call to an unknown method. The error messages are
+ * the same as grpc-go's.
  *
  * @param paths the paths of all known methods
  */
@@ -166,8 +171,8 @@ function unknownMethodStatuses(paths: readonly string[]): (path: string) => Call
 }
 
 /**
- * Splits `/package.Service/Method` into service and method. Without a second slash, the method is
- * undefined.
+ * Splits `/package.Service/Method` into service and method. If the path has no second slash, the
+ * method is undefined.
  */
 function splitPath(path: string): [service: string, method: string | undefined] {
   const name = path.startsWith('/') ? path.slice(1) : path;

@@ -18,9 +18,9 @@ export class StreamCall extends Call implements ServerStream {
   #onDrain: (() => void) | null = null;
   /** Whether `send` has returned false and `onDrain` has not been called yet. */
   #isWaiting = false;
-  /** Set while the stream waits for room in the budget. */
+  /** Cancels the wait for room in the memory budget. It is null unless the stream is waiting. */
   #stopWaiting: (() => void) | null = null;
-  /** Whether the last call of `hasRoom` promised room for a large message. */
+  /** Whether `hasRoom` was last called for a large message and returned true. */
   #hadRoom = false;
   protected readonly waitingBytes = 0;
 
@@ -93,7 +93,10 @@ export class StreamCall extends Call implements ServerStream {
     this.failWith(status);
   }
 
-  /** Runs code of the handler. If it throws, only this call ends, not the connection. */
+  /**
+   * Runs a part of the handler's code. If that code throws, only this call ends, and the connection
+   * stays open.
+   */
   #guarded(run: () => void): void {
     try {
       run();

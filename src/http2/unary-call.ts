@@ -30,7 +30,7 @@ export class UnaryCall extends Call implements UnaryContext {
     super(connection, id, head, meter);
   }
 
-  /** Has a fast path for the usual case: the whole request is in one frame. */
+  /** Adds a fast path for the usual case, in which the whole request arrives in one frame. */
   override receive(bytes: Buffer, start: number, end: number, isLast: boolean): void {
     const length = end - start - MESSAGE_PREFIX_BYTES;
     const isWhole =

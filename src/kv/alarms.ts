@@ -7,7 +7,10 @@ import { KvError } from './errors.js';
 import type { KvWrite } from './ports.js';
 import { hasPut } from './txn.js';
 
-/** See AlarmType in proto/rpc.proto. In a request, `none` selects the alarms that stop writes. */
+/**
+ * See AlarmType in proto/rpc.proto. A request to list alarms of the type `none` returns all NOSPACE
+ * and CORRUPT alarms. These are the alarms that block writes.
+ */
 export const AlarmType = { none: 0, noSpace: 1, corrupt: 2, restored: 100, diverged: 101 } as const;
 export type AlarmType = (typeof AlarmType)[keyof typeof AlarmType];
 
@@ -18,14 +21,16 @@ export interface Alarm {
   readonly memberId: bigint;
   readonly type: AlarmType;
   /**
-   * True if the member raised the alarm itself because it ran out of space. The member also clears
-   * such an alarm itself. An operator must disarm all other alarms.
+   * True if the member raised the alarm automatically because it ran out of space. The member also
+   * clears such an alarm automatically. All other alarms stay active until an operator disarms
+   * them.
    */
   readonly isAutomatic: boolean;
 }
 
 /**
- * An etcdserverpb.AlarmRequest. Its action and type may be values that this version does not know.
+ * An etcdserverpb.AlarmRequest. Its action and type may have values that this version of raftkv
+ * does not know.
  */
 export interface AlarmRequest {
   readonly action: number;
@@ -33,12 +38,16 @@ export interface AlarmRequest {
   readonly type: number;
 }
 
-/** Encodes the request of `CommandKind.alarm`. @param isAutomatic see Alarm */
+/**
+ * Encodes the request for a command of the kind `CommandKind.alarm`.
+ *
+ * @param isAutomatic see `Alarm.isAutomatic`
+ */
 export function encodeAlarmCommand(request: AlarmRequest, isAutomatic: boolean): Buffer {
   return AlarmCommand.encode({ ...request, isAutomatic });
 }
 
-/** AlarmResponse without its header. */
+/** Encodes an AlarmResponse without its header. */
 export function encodeAlarms(alarms: readonly Alarm[]): Buffer {
   return AlarmResponse.encode({
     alarms: alarms.map(({ memberId, type }) => ({ memberID: memberId, alarm: type })),
@@ -93,8 +102,8 @@ export class AlarmTable {
   readonly #changed = new Map<string, KvWrite>();
 
   /**
-   * @param automaticRestore present while the alarm RESTORED is active. Unlike the other alarms, it
-   *   is stored in the StateRecord
+   * @param automaticRestore is defined while the alarm RESTORED is active. Unlike the other alarms,
+   *   RESTORED is stored in the StateRecord.
    */
   constructor(
     alarms: readonly Alarm[],
@@ -103,7 +112,7 @@ export class AlarmTable {
     for (const alarm of alarms) this.#alarms.set(mapKey(alarm), alarm);
   }
 
-  /** Sorted by type, then by member. */
+  /** Returns the active alarms that `type` selects, sorted by type and then by member id. */
   list(type: number = AlarmType.none): readonly Alarm[] {
     if (type === AlarmType.restored) return this.automaticRestore ? [RESTORED] : [];
     const all = [...this.#alarms.values()].sort((a, b) =>
@@ -160,8 +169,8 @@ export class AlarmTable {
       if (known === null) this.#set(alarm, encodeAlarmRecord(alarm));
       return encodeAlarms([alarm]);
     }
-    // An automatic request, which a member sends itself, can clear only an automatic alarm. An
-    // operator can clear any alarm.
+    // A request that a member sends automatically can clear only an alarm that was raised
+    // automatically. An operator can clear any alarm.
     const mayClear =
       action === AlarmAction.deactivate && known !== null && (known.isAutomatic || !isAutomatic);
     if (mayClear) this.#set(known, null);

@@ -12,13 +12,16 @@ export interface LoggedChange {
   /** Whether the change created the key. */
   readonly isCreation: boolean;
   readonly revision: number;
-  /** A view of the encoded KeyValue. For a deletion, it contains only key and mod_revision. */
+  /**
+   * The encoded KeyValue, which may be a view into a larger buffer. For a deletion, the KeyValue
+   * contains only the fields `key` and `mod_revision`.
+   */
   readonly kv: Buffer;
 }
 
 /**
- * A range of changes within one revision, given by their sub-revisions. It is empty if `last` is
- * less than `first`.
+ * A range of consecutive changes within one revision. `first` and `last` are sub-revisions, and
+ * both are inclusive. The range is empty if `last` is less than `first`.
  */
 export interface Span {
   readonly first: number;
@@ -51,7 +54,10 @@ export class ChangeLog {
     return held;
   }
 
-  /** Ends the hold. A log that `hold` returned then behaves like any other log. */
+  /**
+   * Releases a log that `hold` returned, so that compactions no longer wait for it. Afterwards,
+   * this log rejects reads below the store's compact revision, as any other log does.
+   */
   release(): void {
     if (this.#heldRevision !== null) this.mvcc.unpin(this.#heldRevision);
     this.#heldRevision = null;
@@ -70,7 +76,7 @@ export class ChangeLog {
    * Yields the changes of one revision in order, starting at the sub-revision `first`. Each change
    * is read when it is needed, which may be in a later turn of the event loop.
    *
-   * @param revision at most the current one
+   * @param revision must not be greater than the current revision
    * @throws KvError KV_COMPACTED
    */
   *at(revision: number, first = 0): Iterable<LoggedChange> {
@@ -88,9 +94,10 @@ export class ChangeLog {
   }
 
   /**
-   * Returns a span that contains all changes to a key range in `revision`. If the range has fewer
-   * keys than the revision has changes, the index is used to find the shortest such span. As a
-   * result, a watch of a few keys does not have to read the deletion of a million other keys.
+   * Returns a span that contains every change that `revision` made to a key range. If the number of
+   * keys in the range is less than the number of changes in the revision, this method uses the
+   * index to find the shortest such span. As a result, when one revision deletes a million keys, a
+   * watch on a few keys does not have to read all those deletions.
    */
   *findSpan(
     from: KeyString,
@@ -117,9 +124,10 @@ export class ChangeLog {
   }
 
   /**
-   * Returns the changes of one key, starting at revision `from`. Stops at the end of the revision
-   * in which the result reaches `limit` changes or exceeds `maxBytes` bytes, because a revision is
-   * never split. `isAll` is false if more changes remain.
+   * Returns the changes of one key, starting at revision `from`. Stops once the result has `limit`
+   * changes or exceeds `maxBytes` bytes. A revision is never split, so the result still includes
+   * the key's remaining changes in the last returned revision. `isAll` is false if more changes
+   * remain.
    *
    * @throws KvError KV_COMPACTED
    */
@@ -142,8 +150,8 @@ export class ChangeLog {
   }
 
   /**
-   * Whether before() can read the state before `revision`, which needs history that is not
-   * compacted.
+   * Whether the state just before `revision` is still available to before(). It is not available if
+   * it has been compacted.
    */
   reachesBefore(revision: number): boolean {
     return revision - 1 >= this.compactRevision;
@@ -171,8 +179,8 @@ export class ChangeLog {
 }
 
 /**
- * Reads the fields in the order in which kv/wire/key-value.ts writes them: key, then revisions,
- * then the rest.
+ * Decodes a change from an encoded KeyValue. This relies on the order in which kv/wire/key-value.ts
+ * writes the fields: first the key, then the revisions, and then the other fields.
  */
 function decodeChange(kv: Buffer, revision: number): LoggedChange {
   const reader = new WireReader(kv);

@@ -58,10 +58,11 @@ export function checkDeleteRange(request: DeleteRangeRequest): void {
 }
 
 /**
- * @param maxOps the maximum number of conditions, and of operations in each branch. A nested
- *   transaction gets this limit minus the operation count of its parent
- * @throws KvError KV_TOO_MANY_OPERATIONS, KV_KEY_NOT_FOUND (an empty operation), KV_DUPLICATE_KEY,
- *   and the errors of checkRange, checkPut and checkDeleteRange
+ * @param maxOps the maximum length of each of the lists `compare`, `success` and `failure`. For a
+ *   nested transaction, the limit is its parent's limit minus the length of its parent's longest
+ *   list
+ * @throws KvError KV_TOO_MANY_OPERATIONS, KV_KEY_NOT_FOUND (if an operation is empty),
+ *   KV_DUPLICATE_KEY, and the errors of checkRange, checkPut and checkDeleteRange
  */
 export function checkTxn(request: TxnRequest, maxOps: number): void {
   checkOperations(request, maxOps);
@@ -118,8 +119,9 @@ export function checkEncodedTxn(encoded: Uint8Array, maxOps: number): void {
 }
 
 /**
- * Whether a branch could change the same key twice. False in the common case of a single operation,
- * which then needs no check for duplicate keys.
+ * Whether a branch could change the same key twice. In the common case, the branch is a single
+ * operation that is not a nested transaction. The result is then false, and the caller can skip the
+ * check for duplicate keys.
  */
 function mayRepeatKeys(operations: readonly RequestOp[]): boolean {
   return operations.length > 1 || operations[0]?.request?.case === 'requestTxn';
@@ -178,11 +180,12 @@ function checkBranch(operations: readonly RequestOp[]): BranchChanges {
 const STOP = { break: 1 };
 
 /**
- * The keys that one branch of a transaction puts and deletes, including nested transactions. As in
- * etcd, a branch must not put a key twice, or put and delete it.
+ * The keys that one branch of a transaction puts or deletes, including the keys of its nested
+ * transactions. As in etcd, a branch must not put a key twice, and must not both put and delete the
+ * same key.
  *
- * A request can contain many thousand nested transactions. Merging therefore always copies the
- * smaller set into the larger one.
+ * A request can contain many thousands of nested transactions. To keep merging their keys fast,
+ * this class always copies the smaller set of keys into the larger one.
  */
 class BranchChanges {
   #puts = new BTree<KeyString, true>(undefined, compareKeys);
@@ -213,7 +216,7 @@ class BranchChanges {
 
   /**
    * Adds changes without checking for duplicates. This is used to merge the two branches of a
-   * transaction, because only one branch is executed.
+   * transaction. They may change the same keys, because only one of them is executed.
    *
    * @param other must not be used afterwards
    */

@@ -7,7 +7,7 @@ import { CommandKind } from './commands.js';
 import { type KvError, notCapable } from './errors.js';
 
 interface CommandDescription {
-  /** The command version that introduced the kind. */
+  /** The command version that introduced this kind of command. */
   readonly version: number;
   /** The name of the command in etcd's metrics. */
   readonly metricName: string;
@@ -17,15 +17,15 @@ interface CommandDescription {
    */
   readonly requests: readonly MessageType<unknown>[];
   /**
-   * The situations in which the state machine refuses the command: during the alarm CORRUPT, during
-   * the alarm NOSPACE, or during a restore, which would discard the change. Changing this list
-   * requires a new command version.
+   * The situations in which the state machine refuses the command: while the CORRUPT alarm is
+   * active, while the NOSPACE alarm is active, or while a backup is being restored (the restore
+   * would discard the command's changes). Changing this list requires a new command version.
    */
   readonly refusedDuring: readonly ('corrupt' | 'noSpace' | 'restore')[];
   /**
-   * Whether `maxRequestBytes` applies. Commands whose size does not depend on a client are exempt,
-   * because a small limit would otherwise prevent leases from expiring and backups from being
-   * restored.
+   * Whether `maxRequestBytes` applies to the command. A command is exempt if no client controls its
+   * size. Without this exemption, a small limit would prevent the cluster from expiring leases and
+   * from restoring backups.
    */
   readonly isSizeLimited: boolean;
   /** Whether the command changes the member list, the cluster settings or the timeline. */
@@ -33,8 +33,8 @@ interface CommandDescription {
 }
 
 /**
- * Describes each kind of command. `execute` implements the commands. The compiler checks that both
- * cover every kind.
+ * This table describes each kind of command, and the function `execute` implements each kind. The
+ * compiler checks that both the table and the function cover every kind.
  */
 export const COMMANDS: Readonly<Record<CommandKind, CommandDescription>> = {
   [CommandKind.put]: {
@@ -71,7 +71,7 @@ export const COMMANDS: Readonly<Record<CommandKind, CommandDescription>> = {
     isSizeLimited: true,
     changesMembers: false,
   },
-  // A started member publishes its name and client URLs.
+  // Publishes the name and client URLs of a member that has started.
   [CommandKind.publishMember]: {
     version: 4,
     metricName: 'ClusterMemberAttrSet',
@@ -143,8 +143,8 @@ export const COMMANDS: Readonly<Record<CommandKind, CommandDescription>> = {
     isSizeLimited: false,
     changesMembers: false,
   },
-  // A membership change has already taken effect in Raft when it is applied, so the state machine
-  // must never refuse it.
+  // By the time the state machine applies a membership change, the change has already taken effect
+  // in Raft. The state machine must therefore never refuse it.
   [CommandKind.changeMember]: {
     version: 4,
     metricName: 'ConfChange',
@@ -184,10 +184,10 @@ export const COMMANDS: Readonly<Record<CommandKind, CommandDescription>> = {
 
 /**
  * Returns an error if some member does not understand this kind of command, and null otherwise. The
- * check runs before a command is proposed and again when it is applied, so that all members get the
- * same result whether or not they know the kind.
+ * check runs before a command is proposed, and again when the command is applied. The second check
+ * ensures that all members get the same result, whether or not they know the kind.
  *
- * @param commandVersion the version of the cluster, see MemberTable
+ * @param commandVersion the command version of the cluster; see MemberTable
  */
 export function capabilityRefusal(kind: CommandKind, commandVersion: number): KvError | null {
   const needed = COMMANDS[kind].version;

@@ -41,15 +41,15 @@ export const COMMAND_VERSION = 5;
 /** From this version on, a lease belongs to the user who grants it. */
 export const LEASE_OWNER_VERSION = 5;
 
-/** From this version on, the cluster records the zone and the `--voters` of each member. */
+/** From this version on, the cluster records each member's zone and `--voters` option. */
 export const SETTINGS_VERSION = 5;
 
 /** From this version on, all members know the alarm DIVERGED. */
 export const DIVERGED_ALARM_VERSION = 5;
 
 /**
- * The command version of release 0.2.0, at which every cluster starts. This build cannot apply
- * commands of an earlier version.
+ * The command version of release 0.2.0. Every cluster starts at this command version. This build
+ * cannot apply commands of an earlier version.
  */
 export const FIRST_COMMAND_VERSION = 4;
 
@@ -64,8 +64,8 @@ export interface Command {
   /** A random number below 2^48 that the proposing member chooses each time it starts. */
   readonly bootId: number;
   /**
-   * A counter below 2^53 that increases with every command that the member proposes after it
-   * starts.
+   * A counter below 2^53 that numbers the commands that the member has proposed since it last
+   * started. Each command gets a higher number than the previous one.
    */
   readonly sequence: number;
   /** The encoded request as received from the client: PutRequest, DeleteRangeRequest, ... */
@@ -78,6 +78,9 @@ export interface Command {
 }
 
 /*
+ * The layout of an encoded command. The fields marked "with credentials" are present only if bit
+ * 0x80 of the first byte is set. The request follows the last field that is present.
+ *
  *   offset  size  field
  *        0     1  kind; bit 0x40: the caller is TRUSTED; bit 0x80: credentials follow the sequence
  *        1     6  boot id, big-endian
@@ -91,7 +94,7 @@ const CREDENTIALS_BYTES = 12;
 const TRUSTED_BIT = 0x40;
 const CREDENTIALS_BIT = 0x80;
 
-/** @param caller if it is a user, its auth revision must not be null */
+/** @param caller if the caller is a user, `caller.revision` must not be null */
 export function encodeCommand(
   kind: CommandKind,
   bootId: number,
@@ -151,9 +154,10 @@ export function decodePublication(payload: Buffer): Member | null {
 }
 
 /**
- * Whether `payload` may end one of the leases in `ids`. A revocation ends the lease that it names.
- * A restore or the deletion of a user may end any lease. An expiry command is ignored here, because
- * the leader that proposed it already treats the lease as expired and never renews it.
+ * Whether the command in `payload` could remove one of the leases in `ids`. A revocation removes
+ * the lease that it names. Restoring a backup or deleting a user could remove any lease. The result
+ * is false for an expiry command, because the leader that proposed the command already treats the
+ * lease as expired and never renews the lease.
  */
 export function mayEndLease(payload: Buffer, ids: ReadonlySet<bigint>): boolean {
   if (readKind(payload) === CommandKind.restore) return true;
@@ -186,7 +190,7 @@ function decodeRequest<T>(
   }
 }
 
-/** Whether `payload` has the kind of a membership change. Reads only its first byte. */
+/** Whether `payload` is a membership change. Only the first byte, which holds the kind, is read. */
 export function isMemberChange(payload: Buffer): boolean {
   return readKind(payload) === CommandKind.changeMember;
 }
@@ -231,8 +235,8 @@ export type AuthOperation = (typeof AuthOperation)[keyof typeof AuthOperation];
 const OPERATIONS: ReadonlySet<number> = new Set(Object.values(AuthOperation));
 
 /**
- * Encodes the request of `CommandKind.auth`: one byte with the operation, then the request of that
- * operation.
+ * Encodes the request of a `CommandKind.auth` command. The first byte identifies the operation, and
+ * the remaining bytes are the operation's own request.
  */
 export function encodeAuthCommand(operation: AuthOperation, request: Uint8Array): Buffer {
   return Buffer.concat([Buffer.of(operation), request]);
@@ -284,7 +288,10 @@ export function admitForwardedCommand(payload: Buffer, origin: bigint): Buffer {
   return withoutCaller;
 }
 
-/** Returns null for an empty entry, and an error for a command that this build does not know. */
+/**
+ * Decodes the command in a log entry. Returns null if the entry is empty. If this build does not
+ * know the command, returns the error instead of throwing it.
+ */
 export function decodeEntry(payload: Buffer): Command | KvError | null {
   if (payload.length === 0) return null;
   try {

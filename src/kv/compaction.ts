@@ -7,16 +7,16 @@ import { type Mvcc, NEVER_COMPACTED } from './mvcc.js';
  * compact revision, below which reads are rejected. This class then scans the index in steps and
  * removes the old revisions.
  *
- * `finished` is the last compact revision for which the scan is complete. It is stored with every
- * batch. After a crash, an incomplete scan starts again.
+ * `finished` is the last compact revision for which the scan is complete. Its value is saved with
+ * every batch that is written to the store. After a crash, an incomplete scan starts again.
  *
  * Invariant: flushed <= finished <= the compact revision. A step removes nothing while a read has
- * pinned a revision below the compact revision that the current scan works toward.
+ * pinned a revision below `#target`.
  */
 export class Compaction {
-  /** The revision of the last compaction that is complete in the store. */
+  /** The revision of the last compaction whose removals have all been flushed to the store. */
   flushed: number;
-  /** The compact revision of the current scan. */
+  /** The value that the compact revision had when the current scan began. */
   #target = NEVER_COMPACTED;
   /** The key at which the scan continues, or null if no scan is running. */
   #next: KeyString | null = null;

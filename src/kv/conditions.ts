@@ -11,9 +11,10 @@ import type { Mvcc } from './mvcc.js';
 import type { StepBudget, Steps } from './steps.js';
 
 /**
- * Whether a condition is true for every key in its range that exists at revision `at`. If no such
- * key exists, the condition is evaluated against 0, as in etcd. Stops at the first key for which
- * the condition is false.
+ * Whether a condition is true for every key in its range that exists at revision `at`. Stops at the
+ * first key for which the condition is false. If no key in the range exists, the behavior is the
+ * same as in etcd: a condition on the value is false, and any other condition is evaluated as if
+ * the key's field were 0.
  */
 export function* isConditionTrue(
   mvcc: Mvcc,
@@ -87,8 +88,8 @@ function compareStored(
 }
 
 /**
- * Returns the number that the condition compares with. Returns 0 if the condition sets another
- * field than the one that its `target` names.
+ * Returns the number in the condition, against which the key's field is compared. Returns 0 if the
+ * field that is set in `targetUnion` does not match `target`.
  */
 function givenNumber({ target, targetUnion }: Compare): number {
   const isMatching =

@@ -3,8 +3,8 @@ import { formatPaddedId } from '../lib/ids.js';
 import { MalformedMessageError } from '../rpc/wire.js';
 
 /**
- * A request was rejected and has changed nothing. `api/errors.ts` converts each code to the gRPC
- * status and text of etcd.
+ * An error that means that a request was rejected and has changed nothing. `api/errors.ts` converts
+ * each error code to the gRPC status and message that etcd uses.
  */
 export class KvError extends RaftkvError {
   constructor(
@@ -77,7 +77,7 @@ export function keyNotFound(): KvError {
   );
 }
 
-/** etcd reports an empty operation as a missing key, so this error has the same code. */
+/** etcd reports an empty operation as "key not found", so this error uses KV_KEY_NOT_FOUND. */
 export function emptyOperation(): KvError {
   return new KvError('KV_KEY_NOT_FOUND', 'an operation of the transaction is empty');
 }
@@ -111,8 +111,8 @@ export class DamagedStoreError extends RaftkvError {
 }
 
 /**
- * Returns the error for the client if `error` means that the request was rejected. Returns null if
- * it means that the member itself has failed.
+ * If `error` means that the request was rejected, returns the KvError to send to the client. If
+ * `error` means that the member itself has failed, returns null.
  */
 export function asKvError(error: unknown): KvError | null {
   if (error instanceof KvError) return error;
@@ -125,7 +125,10 @@ export function permissionDenied(): KvError {
   return new KvError('KV_PERMISSION_DENIED', 'the user does not have permission for this request');
 }
 
-/** The request is not authenticated. Also used for a new user without a name. */
+/**
+ * The error for a request that is not authenticated. It is also the error for an attempt to add a
+ * user with an empty name.
+ */
 export function userEmpty(): KvError {
   return new KvError('KV_USER_EMPTY', 'the user name is empty; authenticate first');
 }
@@ -150,14 +153,14 @@ export function authNotEnabled(): KvError {
   return new KvError('KV_AUTH_NOT_ENABLED', 'authentication is not enabled');
 }
 
-/** The same error for an unknown user and for a wrong password. */
+/** A login fails with this same error whether the user is unknown or the password is wrong. */
 export function authFailed(): KvError {
   return new KvError('KV_AUTH_FAILED', 'the user does not exist, or the password is wrong');
 }
 
 /**
- * The error for a change that would remove the last way to administer the cluster, and for a
- * permission whose key range is empty.
+ * The error for a change that would leave nobody able to administer the cluster, such as deleting
+ * the user `root`. It is also the error for an attempt to grant a permission on an empty key range.
  */
 export function invalidAuthManagement(problem: string): KvError {
   return new KvError('KV_INVALID_AUTH_MANAGEMENT', problem);

@@ -33,7 +33,7 @@ import { deleteRange, put, runTxn } from './txn.js';
 import { refusalOfTxn, withinByteLimit } from './txn-cost.js';
 import { EMPTY_BODY } from './wire/responses.js';
 
-/** The replicated state besides keys and leases. */
+/** The parts of the replicated state other than keys and leases. */
 export interface Tables {
   readonly members: MemberTable;
   readonly auth: AuthStore;
@@ -42,12 +42,12 @@ export interface Tables {
 }
 
 /**
- * Executes a command at the next revision. The caller commits the changes. The caller can roll back
- * only changes that were made in steps. A command that does not run in steps must therefore throw,
- * if at all, before its first change.
+ * Executes a command at the next revision. The caller commits the changes. If the command throws,
+ * the caller can roll back its changes only if the command runs in steps. Any other command must
+ * therefore not throw after it has made its first change.
  *
- * @returns the response without its header; or, for commands that can change or read many keys, the
- *   steps that return it
+ * @returns the response without its header. A command that can change or read many keys instead
+ *   returns a generator, which runs the command in steps and then returns the response
  * @throws KvError
  */
 export function execute(
@@ -132,7 +132,7 @@ export function execute(
   }
 }
 
-/** Sets the compact revision. `compaction.ts` removes the revisions below it later. */
+/** Sets the compact revision. The older revisions are removed later, by `compaction.ts`. */
 function executeCompact(mvcc: Mvcc, request: Buffer): Buffer {
   const { revision } = CompactionRequest.decode(request);
   if (revision <= mvcc.compactRevision) throw compacted(revision, mvcc.compactRevision);
@@ -151,10 +151,10 @@ export interface Position {
 }
 
 /**
- * Grants a lease. The member that proposed the command has already chosen the lease id and raised
- * the TTL to the minimum if necessary.
+ * Grants a lease. The member that proposed the command has already chosen the lease id. If the
+ * requested TTL was below the minimum TTL, that member has also raised it to the minimum.
  *
- * @throws KvError KV_LEASE_NOT_FOUND for id 0, KV_LEASE_TTL_TOO_LARGE, KV_LEASE_EXISTS,
+ * @throws KvError KV_LEASE_NOT_FOUND (if the id is 0), KV_LEASE_TTL_TOO_LARGE, KV_LEASE_EXISTS,
  *   KV_TOO_MANY_LEASES
  */
 function executeGrant(
@@ -222,7 +222,10 @@ function executeCheckpoints(mvcc: Mvcc, request: Buffer, position: Position): Bu
   return EMPTY_BODY;
 }
 
-/** Deletes the keys of the lease in key order at one revision, and then the lease. */
+/**
+ * Deletes the keys of the lease in key order, all in the same revision. Then removes the lease
+ * itself.
+ */
 function* removeLease(mvcc: Mvcc, lease: StoredLease, budget: StepBudget): Steps<Buffer> {
   for (const key of yield* sortInSteps([...lease.keys], compareKeys, budget)) {
     const history = mvcc.findLive(key);

@@ -12,14 +12,14 @@ import { StepBudget } from './steps.js';
  * hash.
  */
 export interface KeySpaceHash {
-  /** Unsigned 32 bits. */
+  /** An unsigned 32-bit integer. */
   readonly hash: number;
   readonly compactRevision: number;
   /** The last revision that the hash includes. */
   readonly revision: number;
 }
 
-/** The hash of an empty store, as in etcd: the CRC-32C of `key`. */
+/** The hash of an empty store. As in etcd, it is the CRC-32C of the literal string "key". */
 const EMPTY_HASH = 1_084_519_789;
 
 /**
@@ -31,9 +31,9 @@ export class HashRead {
   readonly #revision: number;
   readonly #compactRevision: number;
   #hash = EMPTY_HASH;
-  /** Where the next step continues. */
+  /** The key at which the next step continues. */
   #next: KeyString = '';
-  /** The number of changes of the key #next that are already in the hash. */
+  /** How many changes of the key in `#next` have already been hashed. */
   #hashedChanges = 0;
   #isOpen = true;
 
@@ -51,8 +51,8 @@ export class HashRead {
   }
 
   /**
-   * Reads at most `maxChanges` more changes, and stops early when `slice` is over. Returns null if
-   * the hash needs another step. The call that returns the result also closes the read.
+   * Hashes at most `maxChanges` more changes, and stops early if the time slice `slice` runs out.
+   * Returns null if another step is needed. Otherwise, closes this HashRead and returns the result.
    */
   step(maxChanges: number, slice?: Slice): KeySpaceHash | null {
     if (!this.#isOpen) throw new Error('the hash computation is already complete or closed');
@@ -79,8 +79,9 @@ export class HashRead {
 
   /** @returns whether all changes of the key are in the hash */
   #visit(history: KeyHistory, budget: StepBudget): boolean {
-    // Count from the first change that the compaction keeps. That change is a stable starting
-    // point, whereas a compaction step may have removed earlier changes since the last call.
+    // `#hashedChanges` is counted from the first change that the compaction keeps. Counting from
+    // the oldest change would not work, because a compaction step may have removed that change
+    // since the last call.
     const first = history.firstKept(this.#compactRevision);
     for (let position = first + this.#hashedChanges; position <= history.newest; position++) {
       const main = history.main(position);

@@ -5,26 +5,34 @@ import type { StringMap } from '../lib/seeded-map.js';
 import { compareKeys, keyAfter, type KeyString } from './key.js';
 import type { StepBudget, Steps } from './steps.js';
 
-/** Keys per node of the tree. The fastest value in a measurement with a million keys. */
+/**
+ * The number of keys per node of the tree. In a benchmark with a million keys, this value gave the
+ * best performance.
+ */
 const FAN_OUT = 64;
 
 /** The memory that a key needs in addition to its own bytes. */
 export const KEY_BYTES = 120;
 /**
- * The memory that is counted for a deleted key. It is deliberately too low: a deleted key really
- * needs as much as an existing one. A compaction keeps the keys that were deleted at the compact
- * revision itself. If they counted in full, the alarm NOSPACE might not clear even after all keys
- * were deleted and compacted.
+ * The memory that the estimate counts for a deleted key. This number is deliberately too low: in
+ * reality, a deleted key needs as much memory as an existing key. The reason is that a compaction
+ * keeps the keys that were deleted at the compact revision itself. If those keys were counted at
+ * their full size, the NOSPACE alarm might not clear even after all keys had been deleted and
+ * compacted.
  */
 const DELETED_KEY_BYTES = 80;
 
 const STOP = { break: 0 };
 
-/** Called for each key. Returns true to stop. Must not add or remove keys of the index. */
+/**
+ * A callback that is called for each key and returns true to stop the iteration. It must not add
+ * keys to the index or remove keys from it.
+ */
 export type KeyVisitor = (key: KeyString, history: KeyHistory) => boolean;
 
 /**
- * The index in memory: the history of each key, in byte order of the keys. Like etcd's treeIndex.
+ * The in-memory index, which corresponds to etcd's treeIndex. It maps each key to its history, and
+ * keeps the keys in byte order.
  */
 export class KeyIndex {
   #tree = new BTree<KeyString, KeyHistory>(undefined, compareKeys, FAN_OUT);
@@ -35,7 +43,7 @@ export class KeyIndex {
   readonly #deleted = new BTree<KeyString, undefined>(undefined, compareKeys, FAN_OUT);
   #keyBytes = 0;
 
-  /** Includes deleted keys that are not compacted yet. */
+  /** The number of keys in the index, including deleted keys that have not been compacted yet. */
   get size(): number {
     return this.#tree.size;
   }
@@ -45,7 +53,7 @@ export class KeyIndex {
     return this.#tree.size - this.#deleted.size;
   }
 
-  /** Estimated memory, without the older changes of the keys. */
+  /** The estimated memory use of the index. Only the newest change of each key is counted. */
   get memoryBytes(): number {
     return this.#keyBytes + KEY_BYTES * this.liveKeys + DELETED_KEY_BYTES * this.#deleted.size;
   }
@@ -61,8 +69,8 @@ export class KeyIndex {
   }
 
   /**
-   * The keys must not be in the index yet. An empty tree is built from its leaves up, which is much
-   * faster than single insertions.
+   * Inserts many keys, none of which may be in the index yet. If the index is empty, the tree is
+   * built bottom-up, which is much faster than inserting the keys one by one.
    */
   insertAll(histories: StringMap<KeyHistory>): void {
     const keys = histories.keys().sort();
@@ -77,7 +85,7 @@ export class KeyIndex {
     this.#deleted.delete(key);
   }
 
-  /** Must be called whenever `isLive` of a history in the index changes. */
+  /** Must be called whenever the `isLive` property of a key's history changes. */
   setLive(key: KeyString, isLive: boolean): void {
     if (isLive) this.#deleted.delete(key);
     else this.#deleted.set(key, undefined);
@@ -103,7 +111,7 @@ export class KeyIndex {
     return countRange(this.#tree, from, end) - countRange(this.#deleted, from, end);
   }
 
-  /** Like count(), but with the deleted keys that are not compacted yet. */
+  /** Like count(), but also counts the deleted keys that have not been compacted yet. */
   countIndexed(from: KeyString, end: KeyString | null): number {
     return countRange(this.#tree, from, end);
   }
@@ -134,8 +142,8 @@ function countBefore<V>(tree: BTree<KeyString, V>, key: KeyString): number {
 }
 
 /**
- * Visits the keys from `from` to `end`, until `visitor` returns true. `visitor` must charge each
- * key to `budget`.
+ * Visits the keys from `from` to `end` in steps, until `visitor` returns true. `visitor` must call
+ * `budget.spend()` for each key.
  */
 export function* visitInSteps(
   index: KeyIndex,
@@ -163,21 +171,23 @@ export function* visitInSteps(
 const STRIDE = 5;
 
 /**
- * Below this length, an array grows by being copied into a new one of exactly the needed size. Most
- * keys have few versions, and push() would reserve memory for many more.
+ * While `#older` is shorter than this length, it is grown by copying it into a new array of exactly
+ * the needed size. Most keys have few versions, and push() would reserve memory for many more.
  */
 const EXACT_GROWTH = 4 * STRIDE;
 
 /**
- * The puts and deletions of one key since the last compaction, in order. Like etcd's keyIndex.
- * Contains no values. There is one object per key in memory, so its size matters.
+ * The puts and deletions of one key since the last compaction, in order. This class corresponds to
+ * etcd's keyIndex. It does not store the key's values. Every key has one such object in memory, so
+ * the object must be small.
  *
- * `position` is the number of a change, from 0 (oldest) to `newest`. The version of a change counts
- * the puts since the key was created, and is 0 for a deletion. Revisions increase with the
- * position. Changes of one transaction have the same `main`.
+ * A `position` identifies a change, and ranges from 0 (the oldest change) to `newest`. The version
+ * of a change is the number of puts since the key was created, or 0 if the change is a deletion.
+ * Revisions increase with the position. Changes made by the same transaction have the same main
+ * revision (`main`).
  *
- * Invariant: a history is never empty. When its last change is undone or compacted, the key is
- * removed from the index instead.
+ * Invariant: a history is never empty. When its only remaining change would be undone or compacted,
+ * the key is removed from the index instead.
  */
 export class KeyHistory {
   #main: number;
@@ -185,10 +195,13 @@ export class KeyHistory {
   #create: number;
   #version: number;
   #bytes: number;
-  /** All changes but the newest. A short list is a plain array, which needs the least memory. */
+  /**
+   * All changes except the newest one. While there are few of them, they are stored in a plain
+   * array, because that needs the least memory.
+   */
   #older: number[] | ChunkedNumbers | null = null;
 
-  /** @param bytes size of the record of the change */
+  /** @param bytes the size of the record that stores the change */
   constructor(main: number, sub: number, create: number, version: number, bytes: number) {
     this.#main = main;
     this.#sub = sub;
@@ -214,7 +227,7 @@ export class KeyHistory {
     return position === this.newest ? this.#sub : this.#at(position, 1);
   }
 
-  /** The create revision; 0 for a deletion. */
+  /** The create revision of the change at `position`, or 0 if that change is a deletion. */
   create(position: number): number {
     return position === this.newest ? this.#create : this.#at(position, 2);
   }
@@ -223,7 +236,7 @@ export class KeyHistory {
     return position === this.newest ? this.#version : this.#at(position, 3);
   }
 
-  /** The size of the record of the change. */
+  /** The size of the record that stores the change at `position`. */
   bytes(position: number): number {
     return position === this.newest ? this.#bytes : this.#at(position, 4);
   }
@@ -247,8 +260,8 @@ export class KeyHistory {
 
   /** Like positionAt(), but also returns -1 if the key is deleted at `revision`. */
   livePositionAt(revision: number): number {
-    // Try the newest change first, because this is a hot path: a range calls this method for each
-    // key, including the many deleted keys that a busy lock leaves behind.
+    // Try the newest change first, because this is a hot path. A range request calls this method
+    // for each key, including the many deleted keys that a heavily used lock leaves behind.
     if (this.#main <= revision) return this.#version > 0 ? this.newest : -1;
     const position = this.positionAt(revision);
     return position >= 0 && this.version(position) > 0 ? position : -1;
@@ -305,7 +318,7 @@ export class KeyHistory {
     return kept;
   }
 
-  /** Removes the `count` oldest changes, but never the newest one. */
+  /** Removes the `count` oldest changes. Throws if that would include the newest change. */
   removeOldest(count: number): void {
     if (count > this.newest) {
       throw new Error('a key history cannot become empty, remove the key instead');
@@ -327,7 +340,7 @@ export class KeyHistory {
   }
 }
 
-/** Numbers per chunk, as a power of two. */
+/** Each chunk holds 2 ** CHUNK_BITS numbers. */
 const CHUNK_BITS = 13;
 const CHUNK = 2 ** CHUNK_BITS;
 
@@ -338,7 +351,7 @@ const CHUNK = 2 ** CHUNK_BITS;
  */
 export class ChunkedNumbers {
   readonly #chunks: Float64Array[] = [];
-  /** Start and end of the list, counted from the start of the first chunk. */
+  /** The offsets at which the list starts and ends, relative to the start of the first chunk. */
   #start = 0;
   #end = 0;
 

@@ -2,10 +2,10 @@ import { BTree } from '../lib/btree.js';
 import { compareKeys, exclusiveEnd, type KeyRange, type KeyString, NO_END } from './key.js';
 
 /**
- * A set of keys, made of ranges. Overlapping and adjacent ranges are merged.
+ * A set of keys that is stored as ranges. Overlapping and adjacent ranges are merged.
  *
- * Invariant: no range is empty, and no two overlap or touch. So the set covers a given range only
- * if a single one of its ranges contains all of it.
+ * Invariant: no stored range is empty, and no two stored ranges overlap or touch. The set therefore
+ * covers a given range only if that range lies entirely within one stored range.
  */
 export class KeySet {
   /** Maps the start of each range to its exclusive end. */
@@ -15,14 +15,14 @@ export class KeySet {
     for (const range of ranges) this.add(range);
   }
 
-  /** The number of merged ranges. */
+  /** The number of ranges in the set, after overlapping and adjacent ranges have been merged. */
   get size(): number {
     return this.#ends.size;
   }
 
   /**
    * Whether the set contains every key of the range. If the end of the range is not after its
-   * start, only the first key is checked.
+   * start, this method checks only whether the set contains `key`.
    */
   covers({ key, rangeEnd }: KeyRange): boolean {
     const end = this.#ends.getPairOrNextLower(key)?.[1];

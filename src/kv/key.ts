@@ -1,10 +1,13 @@
 /**
- * A key, or the end of a range, with one character per byte (latin1), so that string order equals
- * byte order. It must be decoded before it is displayed.
+ * A key or a range end, stored as a string with one character per byte (latin1), so that string
+ * order equals byte order. The string must be decoded before it is displayed.
  */
 export type KeyString = string;
 
-/** One key, or a range, as `key` and `range_end` of etcd's requests describe it. */
+/**
+ * A single key or a range of keys. The fields have the same meaning as `key` and `range_end` in
+ * etcd's requests.
+ */
 export interface KeyRange {
   readonly key: KeyString;
   readonly rangeEnd: KeyString;
@@ -18,12 +21,12 @@ export function keyToBytes(key: KeyString): Buffer {
   return Buffer.from(key, 'latin1');
 }
 
-/** The `range_end` that means all keys from `key` on. */
+/** The special value of `range_end` that selects all keys greater than or equal to `key`. */
 export const FROM_KEY: KeyString = '\0';
 
 /**
- * Returns the exclusive end of the range that `key` and `range_end` of a request describe, or null
- * if the range has no end.
+ * Takes the `key` and `range_end` fields of a request, and returns the exclusive end of their
+ * range. Returns null if the range has no end.
  */
 export function exclusiveEnd(key: KeyString, rangeEnd: KeyString): KeyString | null {
   if (rangeEnd === '') return keyAfter(key);

@@ -13,17 +13,20 @@ import type { KvWrite } from './ports.js';
 import type { StepBudget, Steps } from './steps.js';
 
 /**
- * The replicated data of a lease. Its keys are not included: each key record contains the id of its
- * lease.
+ * The replicated data of a lease. The attached keys are not listed here. Instead, the record of
+ * each key contains the id of the key's lease.
  */
 export interface LeaseRecord {
   readonly id: bigint;
-  /** The index of the entry that granted the lease. The same id can be granted again later. */
+  /**
+   * The index of the log entry that granted the lease. It distinguishes this lease from a later
+   * lease that reuses the same id.
+   */
   readonly grantIndex: number;
   readonly ttlSeconds: number;
   /**
-   * The remaining time at the last checkpoint, which is less than the TTL, or 0 if there is no
-   * checkpoint.
+   * The time that the lease had left at its last checkpoint, or 0 if there is no checkpoint. This
+   * value is always less than the TTL.
    */
   readonly remainingSeconds: number;
   /**
@@ -38,8 +41,8 @@ export function recordedSeconds({ remainingSeconds, ttlSeconds }: LeaseRecord): 
 }
 
 /**
- * Converts a time from a command or a backup, which can be any number, to a valid
- * `remainingSeconds`.
+ * Converts `seconds` to a valid value for `remainingSeconds`. The input comes from a command or a
+ * backup, so it can be any number. If it is out of range, the result is 0 (no checkpoint).
  */
 export function toCheckpoint(seconds: number, ttlSeconds: number): number {
   return seconds > 0 && seconds < ttlSeconds ? seconds : 0;
@@ -82,18 +85,21 @@ export function decodeLeaseRecord(key: Buffer, content: Buffer): LeaseRecord {
   };
 }
 
-/** The lease id of a put without a lease. */
+/** The lease id that a put uses to say that the key has no lease. */
 export const NO_LEASE = 0n;
 
 /** A lease with its keys. */
 export interface StoredLease extends LeaseRecord {
   readonly keys: ReadonlyStringSet;
   /**
-   * When the lease expires, on the clock of the leader (ms). Not replicated: only the leader's
-   * Lessor sets and reads it.
+   * The time at which the lease expires, in milliseconds on the leader's clock. This field is not
+   * replicated: only the leader's Lessor sets and reads it.
    */
   expiresAt: number;
-  /** The cache of permission checks, created by the first check that needs it. Not replicated. */
+  /**
+   * Caches the results of permission checks on the lease's keys. The first check that needs the
+   * cache creates it. The cache is not replicated.
+   */
   checked?: CheckedKeys | undefined;
 }
 
@@ -108,13 +114,14 @@ interface Reattachment {
   readonly lease: MutableLease | undefined;
 }
 
-/** The memory of one lease, including its timer on the leader, and of one attached key. */
+/** The estimated memory use of one lease, including the timer that the leader keeps for it. */
 export const LEASE_MEMORY_BYTES = 400;
+/** The estimated memory use of attaching one key to a lease. */
 export const ATTACHED_KEY_BYTES = 60;
 
 /**
- * A command reattaches at least this many keys before it may pause. Reads of leases must wait while
- * a reattachment is spread over several steps, and this minimum makes such waits rare.
+ * commitInSteps() applies at least this many reattachments before it may pause. While it is paused,
+ * reads of leases must wait. This minimum makes such waits rare.
  */
 const KEYS_AT_ONCE = 1000;
 
@@ -124,12 +131,13 @@ const WRITE_BYTES = LEASE_KEY_BYTES + CONTENT_BYTES;
  * All leases and their keys. The table does not measure time: a lease exists until a command
  * removes it.
  *
- * The attached keys change in commit(), so that reads do not see the changes of a command that is
- * still being applied. rollback() discards those changes. It does not undo the grant or the removal
- * of a lease, because these commands change nothing when they fail.
+ * Attaching or detaching a key takes effect only in commit(), so that reads do not see the changes
+ * of a command that is still being applied. rollback() discards these pending changes. It does not
+ * undo the grant or the removal of a lease. That is unnecessary, because a command that grants or
+ * removes a lease can fail only before it has changed anything.
  *
- * Invariant: a key is attached to at most one lease, and that lease exists. A key is in `keys` of a
- * lease exactly if #leaseByKey maps it to that lease.
+ * Invariant: a key is attached to at most one lease, and that lease exists. A key is in a lease's
+ * `keys` set if and only if #leaseByKey maps the key to that lease.
  */
 export class LeaseTable {
   readonly #leases = new SeededMap<bigint, MutableLease>();
@@ -138,11 +146,11 @@ export class LeaseTable {
   readonly #owned = new Map<string, number>();
   /** The reattachments that commit() will apply, in order. */
   #reattachments: Reattachment[] = [];
-  /** Ids of leases that have changed since takeWrites(). */
+  /** The ids of the leases that have changed since the last call to takeWrites(). */
   readonly #changed = new SeededSet<bigint>();
   /** True between the steps of commitInSteps(), while the key sets of the leases are incomplete. */
   isCommitting = false;
-  /** Counters since the store was opened. */
+  /** How many leases have been granted and how many removed since the store was opened. */
   granted = 0;
   removed = 0;
   /** Called after each grant. Must not throw, and must not change the table. */
@@ -172,12 +180,12 @@ export class LeaseTable {
     return this.#leases.size;
   }
 
-  /** Estimated memory. */
+  /** The estimated memory use of all leases and their key attachments. */
   get memoryBytes(): number {
     return LEASE_MEMORY_BYTES * this.#leases.size + ATTACHED_KEY_BYTES * this.#leaseByKey.size;
   }
 
-  /** The size of the changes since takeWrites(). */
+  /** The estimated size of the writes that the next call to takeWrites() will return. */
   get pendingBytes(): number {
     return this.#changed.size * WRITE_BYTES;
   }
@@ -193,7 +201,7 @@ export class LeaseTable {
     return lease;
   }
 
-  /** In no particular order. */
+  /** Returns all leases, in no particular order. */
   all(): IterableIterator<StoredLease> {
     return this.#leases.values();
   }
@@ -221,7 +229,10 @@ export class LeaseTable {
     this.onGranted(lease);
   }
 
-  /** @param seconds see `toCheckpoint`. @throws KvError KV_LEASE_NOT_FOUND */
+  /**
+   * @param seconds the time that the lease has left; `toCheckpoint` converts it to a valid value
+   * @throws KvError KV_LEASE_NOT_FOUND
+   */
   setCheckpoint(id: bigint, seconds: number): void {
     const lease = this.require(id);
     lease.remainingSeconds = toCheckpoint(seconds, lease.ttlSeconds);
@@ -229,7 +240,8 @@ export class LeaseTable {
   }
 
   /**
-   * Removes a lease, as the last change of a command. Its keys must have been deleted.
+   * Removes a lease whose keys have already been deleted. This must be the last change that a
+   * command makes.
    *
    * @throws KvError KV_LEASE_NOT_FOUND
    */
@@ -243,7 +255,11 @@ export class LeaseTable {
     this.removed++;
   }
 
-  /** Called for each put. @param id an existing lease, or NO_LEASE */
+  /**
+   * Called for each put, to attach the key to the lease that the put names.
+   *
+   * @param id the id of an existing lease, or NO_LEASE to detach the key
+   */
   reattach(key: KeyString, id: bigint): void {
     if (id === NO_LEASE) return this.detach(key);
     const lease = this.#leases.get(id);
@@ -253,7 +269,7 @@ export class LeaseTable {
     this.#reattach(key, lease);
   }
 
-  /** Called when a key is deleted, or put without a lease. */
+  /** Called when a key is deleted, and when a key is written without a lease. */
   detach(key: KeyString): void {
     if (this.#leaseByKey.size > 0 || this.#reattachments.length > 0) this.#reattach(key, undefined);
   }
@@ -270,8 +286,8 @@ export class LeaseTable {
   }
 
   /**
-   * Like commit(), but in steps, for commands with many keys. The changes cannot be rolled back, so
-   * the command must not fail once this has begun.
+   * Like commit(), but runs in steps. It is meant for commands that change many keys. The changes
+   * cannot be rolled back, so the command must not fail once this method has started.
    */
   *commitInSteps(budget: StepBudget): Steps<void> {
     if (this.#reattachments.length === 0) return;

@@ -65,19 +65,21 @@ export async function loadTable<T>(
   return records;
 }
 
-/** The memory of one key, as `Mvcc.memoryBytes` estimates it. */
+/** Returns how much memory one key uses, as estimated by `Mvcc.memoryBytes`. */
 export function memoryOfKey({ key, lease, modRevision }: StoredKeyValue): number {
   const boxedBytes = modRevision < BOXED_REVISION ? 0 : BOXED_REVISIONS_BYTES;
   return KEY_BYTES + key.length + boxedBytes + (lease === NO_LEASE ? 0 : ATTACHED_KEY_BYTES);
 }
 
 /**
- * Reads all revisions and builds the index. Also returns the total and the largest size of the
- * records, and `attachments`, the lease of each existing key that has one.
+ * Reads all revisions and builds the index. Also returns the total size of the records, the size of
+ * the largest record, and `attachments`, which maps each existing key that has a lease to the id of
+ * that lease.
  *
- * @param batchKeys how many keys are sorted at a time. Each needs about 50 bytes until its batch is
- *   sorted
+ * @param batchKeys how many keys are sorted at a time. Each key needs about 50 bytes of memory
+ *   until its batch is sorted
  * @param requireMemory called periodically with an estimate of the memory used so far. It may throw
+ *   to abort the loading
  */
 export async function loadIndex(
   store: KvStore,

@@ -24,18 +24,21 @@ export interface MemberRecord {
   /** A learner receives all entries, but does not vote until it is promoted. */
   readonly isLearner: boolean;
   /**
-   * The version of the commands that the member understands. Missing or 0 until the member
-   * publishes it.
+   * The command version that the member supports. It is missing or 0 until the member publishes it.
    */
   readonly commandVersion?: number;
   /** The latest incarnation that the member has published. */
   readonly incarnation?: Incarnation | undefined;
   /** Present if the autopilot manages the member. */
   readonly management?: Management | undefined;
-  /** The member's `--zone`. Missing or empty if it has none, or has not published it yet. */
+  /**
+   * The member's `--zone` option. It is missing or empty if the member has no zone, or has not
+   * published its zone yet.
+   */
   readonly zone?: string;
   /**
-   * The member's `--voters`. Missing or 0 if it is managed manually, or has not published it yet.
+   * The member's `--voters` option. It is missing or 0 if the member is managed manually, or has
+   * not published the option yet.
    */
   readonly votersOption?: number;
 }
@@ -96,7 +99,10 @@ export function encodeTombstone(id: bigint): Buffer {
  * also contains the new voters for Raft.
  */
 export type MemberChange = {
-  /** Why a self-managed cluster makes the change. Absent if an operator makes it. */
+  /**
+   * The reason why a self-managed cluster makes this change. It is absent if an operator makes the
+   * change.
+   */
   readonly reason?: string;
 } & (
   | {
@@ -115,8 +121,8 @@ export type MemberChange = {
 );
 
 /**
- * A change that concerns a single member, which is every kind except `moveVotes`. Only the leader
- * itself proposes `moveVotes`.
+ * A change that concerns a single member. This covers every kind of change except `moveVotes`,
+ * which only the leader itself proposes.
  */
 export type ChangeOfOne = Extract<MemberChange, { readonly id: bigint }>;
 
@@ -235,7 +241,10 @@ export function memberChangeMessage(change: MemberChange): MemberChangeCommand {
   return { kind: KINDS[kind], member: { ...EMPTY_MEMBER, ...member }, reason, voters: [] };
 }
 
-/** @throws MalformedMessageError, KvError KV_NOT_CAPABLE for an unknown kind */
+/**
+ * @throws MalformedMessageError if the request is malformed
+ * @throws KvError KV_NOT_CAPABLE if the kind of change is unknown
+ */
 export function decodeMemberChange(request: Uint8Array): MemberChange {
   return parseMemberChange(MemberChangeCommand.decode(request));
 }
@@ -279,13 +288,13 @@ function changeWithoutReason({ kind, member, voters }: MemberChangeCommand): Mem
 export class MemberTable {
   readonly #members = new Map<bigint, MemberRecord>();
   readonly #removed = new Set<bigint>();
-  /** Members that have changed since takeWrites(). */
+  /** The ids of the members that have changed since the last call of takeWrites(). */
   readonly #changed = new Set<bigint>();
 
   /**
-   * @param commandVersion the version that the cluster may use, which is the lowest version that
-   *   any member has published, including learners. It never decreases, because the log may already
-   *   contain commands of this version
+   * @param commandVersion the command version that the cluster may use. It is the lowest of the
+   *   versions that the members, including learners, have published. It never decreases, because
+   *   the log may already contain commands of this version
    */
   constructor(
     records: readonly Member[],
@@ -299,7 +308,7 @@ export class MemberTable {
     }
   }
 
-  /** The number of records in the store. */
+  /** The number of records in this table, including the records of removed members. */
   get size(): number {
     return this.#members.size + this.#removed.size;
   }
@@ -321,7 +330,7 @@ export class MemberTable {
     return this.#members.get(id);
   }
 
-  /** Sorted by id. */
+  /** Returns the members, sorted by id. */
   list(): readonly MemberRecord[] {
     return [...this.#members.values()].sort((a, b) => (a.id < b.id ? -1 : 1));
   }
@@ -348,16 +357,17 @@ export class MemberTable {
   }: Omit<Member, 'peerURLs' | 'isLearner' | 'isRemoved' | 'management'>): void {
     const known = this.#members.get(id);
     if (known === undefined || isSuperseded(incarnation, known.incarnation)) return;
-    // Decide by the cluster's command version from before this entry. Even if this entry raises the
-    // version, a member with an older build may apply it. Such a build does not record `zone` and
-    // `votersOption`, and all members must end up with the same state.
+    // This check uses the command version that the cluster had before this entry. Even if the entry
+    // raises the version, a member with an older build may apply the entry. Such a build does not
+    // record `zone` and `votersOption`, and all members must end up with the same state.
     const options = this.commandVersion >= SETTINGS_VERSION && { zone, votersOption };
     this.set({ ...known, name, clientURLs, commandVersion, incarnation, ...options });
     this.#onMembersChanged();
   }
 
   /**
-   * Applies a change that has already taken effect in Raft, so it cannot be rejected.
+   * Applies a membership change. The change has already taken effect in Raft, so it cannot be
+   * rejected.
    *
    * @throws Error when the change is not possible, which means that Raft and this table disagree
    *   about the members
@@ -377,8 +387,8 @@ export class MemberTable {
   }
 
   /**
-   * Updates the command version and the cluster settings. They can change when the last member with
-   * an older version or a different `--voters` is updated or removed.
+   * Updates the cluster's command version and settings. These can change when the last member that
+   * has an older version, or a different `--voters` value, is updated or removed.
    */
   #onMembersChanged(): void {
     const members = [...this.#members.values()];

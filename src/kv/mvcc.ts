@@ -9,8 +9,8 @@ import type { StepBudget, Steps } from './steps.js';
 import { decodeKeyValue, encodeKeyValue } from './wire/key-value.js';
 
 /**
- * Records have their own pool, because they outlive their request and stay in memory until they are
- * flushed.
+ * Records are allocated from a separate buffer pool, because they outlive the request that created
+ * them and stay in memory until they are flushed.
  */
 const recordPool = new BufferPool();
 
@@ -18,8 +18,8 @@ const recordPool = new BufferPool();
 export const FIRST_REVISION = 1;
 
 /**
- * The average memory of a change that is not the newest one of its key. The first such change needs
- * 90 bytes, and each further one needs 40.
+ * The average memory used by an older change, meaning any change of a key except its newest one. A
+ * key's first older change needs 90 bytes, and each further one needs 40 bytes.
  */
 export const OLDER_CHANGE_BYTES = 60;
 
@@ -34,10 +34,10 @@ export const BOXED_REVISIONS_BYTES = 2 * 16;
 export const NEVER_COMPACTED = -1;
 
 /**
- * The key space with its history. Each command changes the index at the next revision. Then
- * commit() makes this revision the current one, or rollback() undoes the changes. A large command
- * does this in several turns of the event loop. Reads between those turns must read at `revision`,
- * so that they see no uncommitted change.
+ * The key space with its history. Each command records its changes in the index under the next
+ * revision. Then commit() makes that revision the current one, or rollback() undoes the changes. A
+ * large command is spread over several turns of the event loop. Reads between those turns must read
+ * at `revision`, so that they see no uncommitted change.
  *
  * Invariant: the only changes above `revision` belong to the command that is being applied, at
  * `revision + 1`. A rejected command leaves no changes behind, and `revision` rises by one for each
@@ -45,12 +45,16 @@ export const NEVER_COMPACTED = -1;
  */
 export class Mvcc {
   #revision: number;
-  /** Counters for metrics since the store was opened. Include changes that were rolled back. */
+  /**
+   * Counters for metrics. They start at 0 when the store is opened, and they include changes that
+   * were rolled back.
+   */
   readonly counts = { puts: 0, putBytes: 0, deletes: 0, ranges: 0, txns: 0, compacted: 0 };
   /** The number of changes at the next revision that are not committed yet. */
   #changes = 0;
   /**
-   * The number of open reads at each revision. Compaction does not remove revisions that they need.
+   * The number of open reads at each revision. Compaction does not remove the revisions that these
+   * reads need.
    */
   readonly #pins = new Map<number, number>();
 
@@ -60,7 +64,10 @@ export class Mvcc {
     /** The lease table tracks the attached keys, so put() and delete() update it. */
     readonly leases: LeaseTable,
     revision: number,
-    /** Reads below this revision fail. Only the command `compact` raises it. It never falls. */
+    /**
+     * Reads below this revision fail. Only the `compact` command raises the revision, and it never
+     * decreases.
+     */
     public compactRevision: number,
   ) {
     this.#revision = revision;
@@ -72,15 +79,16 @@ export class Mvcc {
   }
 
   /**
-   * The revision that is visible to the command being applied. It is the next revision as soon as
-   * that command has changed a key.
+   * The revision that the command being applied sees. This is the current revision until the
+   * command changes a key, and the next revision from then on.
    */
   get visibleRevision(): number {
     return this.#changes > 0 ? this.#revision + 1 : this.#revision;
   }
 
   /**
-   * Estimated memory of the keys with their history, and of the leases. Values are not in memory.
+   * An estimate of the memory used by the keys, their history and the leases. Values are not
+   * counted, because they are not kept in memory.
    */
   get memoryBytes(): number {
     const olderChanges = this.records.count - this.index.size;
@@ -118,7 +126,7 @@ export class Mvcc {
     this.#changes++;
   }
 
-  /** @param history the history of the key, which must exist */
+  /** @param history the history of `key`. The key must currently exist */
   delete(key: KeyString, history: KeyHistory): void {
     const main = this.#revision + 1;
     const sub = this.#changes;
@@ -175,8 +183,8 @@ export class Mvcc {
   }
 
   /**
-   * Removes the changes before position `kept` from memory and from the store, but at most `limit`
-   * of them.
+   * Removes the changes that come before position `kept` in the key's history, both from memory and
+   * from the store. Removes at most `limit` changes.
    */
   removeCompacted(key: KeyString, history: KeyHistory, kept: number, limit: number): void {
     const count = Math.min(kept, limit);

@@ -1,6 +1,6 @@
 /**
- * A position in the history of the key space: `main` is etcd's revision, `sub` orders the changes
- * within it.
+ * A position in the history of the key space. `main` is the revision as etcd defines it, and `sub`
+ * orders the changes within that revision.
  */
 export interface Revision {
   readonly main: number;
@@ -12,13 +12,13 @@ export interface Revision {
  *
  * | table      | key                           | value                 |
  * |------------|-------------------------------|-----------------------|
- * | `revision` | see kv/revision-chunks.ts     | the same              |
+ * | `revision` | see kv/revision-chunks.ts     | see the same file     |
  * | `member`   | member id (8 bytes BE)        | see kv/members.ts     |
  * | `lease`    | lease id (8 bytes BE, signed) | see kv/lease-table.ts |
- * | `auth`     | see kv/auth/auth-store.ts     | the same              |
- * | `alarm`    | see kv/alarms.ts              | the same              |
+ * | `auth`     | see kv/auth/auth-store.ts     | see the same file     |
+ * | `alarm`    | see kv/alarms.ts              | see the same file     |
  * | `meta`     | a short name                  | see kv/load.ts        |
- * | `upload`   | see kv/restore.ts             | the same              |
+ * | `upload`   | see kv/restore.ts             | see the same file     |
  */
 export type Table = 'revision' | 'member' | 'lease' | 'auth' | 'alarm' | 'meta' | 'upload';
 
@@ -30,22 +30,27 @@ export interface KvWrite {
 }
 
 /**
- * The store of the state machine. `storage` implements it with LevelDB. Reads throw if a record is
- * damaged.
+ * The store of the state machine. The `storage` module implements it with LevelDB. Reads throw if a
+ * record is damaged.
  */
 export interface KvStore {
-  /** Takes a few microseconds. The value is a copy that the caller may keep. */
+  /**
+   * Reads the value of a key, which takes a few microseconds. The result is a copy that the caller
+   * may keep.
+   */
   get(table: Table, key: Buffer): Buffer | undefined;
   /**
-   * Writes all of `writes` or none, after all earlier calls. The writes are on disk when the
-   * promise resolves. `writes` may have millions of elements, and is iterated once, after the
-   * earlier calls are complete. A key of `revision` or `upload` may be put only if it does not
-   * exist, and removed only if it does. In the other tables, a key may occur at most once per call.
+   * Applies `writes` atomically, after all earlier calls of write() have completed. The writes are
+   * on disk when the promise resolves. `writes` may have millions of elements. It is iterated once,
+   * and only after the earlier calls have completed.
+   *
+   * In the tables `revision` and `upload`, a key may be put only if it does not exist, and removed
+   * only if it exists. In the other tables, a key may occur at most once per call.
    */
   write(writes: Iterable<KvWrite>): Promise<void>;
   /**
-   * Reads a table in key order, in pages, as it was when the scan began. Throws at the end if
-   * records are missing or outdated.
+   * Reads a table in key order, one page at a time. The scan sees the table as it was when the scan
+   * began. Throws at the end of the scan if records are missing or outdated.
    */
   scan(table: Table): AsyncIterable<readonly (readonly [Buffer, Buffer])[]>;
 }

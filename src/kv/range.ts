@@ -22,30 +22,33 @@ const ONE_KEY: Buffer = encodeRangeBody([], false, 1);
 const READS_PER_KEY = 2;
 
 /**
- * The most bytes that one step reads. Other requests wait during a step, but smaller steps make
- * listing a range slower.
+ * The maximum number of bytes that one step reads. The value is a trade-off: other requests must
+ * wait during a step, but with smaller steps it takes longer to list a range.
  */
 const READ_STEP_BYTES = 128 * 1024;
 
-/** A large range encodes the keys that it has collected when they reach one of these limits. */
+/**
+ * A large range read encodes the keys collected so far as soon as their size or their number
+ * reaches one of these limits.
+ */
 const ENCODE_AFTER_BYTES = 2 * 1024 * 1024;
 const ENCODE_AFTER_KEYS = 3000;
 
 /**
- * A range or read-only transaction that is read in steps. The caller must call step() until it
- * returns a result, or close().
+ * A range or read-only transaction that is read in steps. The caller must either call step() until
+ * it returns a result, or call close().
  */
 export interface SteppedRange {
   /**
-   * Reads at most `maxKeys` more keys. Stops early when `slice` is over. Returns null if the range
-   * needs another step. The call that returns the result also closes the range.
+   * Reads at most `maxKeys` more keys. Stops early when the time slice `slice` ends. Returns null
+   * if the range needs another step. The call that returns the result also closes the range.
    *
    * @throws KvError
    */
   step(maxKeys: number, slice?: Slice): KvResult | null;
   /** The bytes read so far, which is an upper bound on the size of the partial result. */
   readonly readBytes?: number;
-  /** Cancels the range. Does nothing if it has ended. */
+  /** Cancels the read. Does nothing if the read has already ended. */
   close(): void;
 }
 
@@ -87,8 +90,8 @@ export class PinnedRead implements SteppedRange {
 }
 
 /**
- * A read whose result is already known. It is a class because closures would allocate three more
- * objects for each get.
+ * A read whose result is already known. This is a class because an implementation with closures
+ * would allocate three more objects for each single-key read.
  */
 class CompleteRead implements SteppedRange {
   constructor(private readonly result: KvResult) {}
@@ -101,7 +104,8 @@ class CompleteRead implements SteppedRange {
 }
 
 /**
- * Starts to read a range. A single key, which is the hot path, is read immediately.
+ * Starts to read a range. A request for a single key is the hot path, so that key is read
+ * immediately.
  *
  * @throws KvError KV_COMPACTED, KV_FUTURE_REVISION
  */
@@ -128,12 +132,12 @@ export function resolveRevision(mvcc: Mvcc, requested: number): number {
 }
 
 /**
- * Reads a range whose revision the caller has checked.
+ * Reads a range. The caller must already have checked that the requested revision can be read.
  *
- * @param current the revision to read if the request names none
- * @param limit is reduced by the size of the result
- * @returns RangeResponse without its header
- * @throws KvError KV_REPLY_TOO_LARGE, in a step
+ * @param current the revision to read at if the request does not specify one
+ * @param limit the remaining space in the response. The size of the result is subtracted from it
+ * @returns steps that produce a RangeResponse without its header
+ * @throws KvError KV_REPLY_TOO_LARGE, which is thrown by one of the steps, not by this call
  */
 export function readRange(
   mvcc: Mvcc,
@@ -179,15 +183,15 @@ interface SelectedKey {
 class RangeRead {
   /**
    * The number of keys in the range, according to the index. Null for a read at an older revision,
-   * because the index can count only at the newest one. The scan must then visit all keys to count
-   * them.
+   * because the index can count keys only at the newest revision. In that case, the scan must visit
+   * all keys to count them.
    */
   readonly #indexCount: number | null = null;
   #scanCount = 0;
   #selected: SelectedKey[] = [];
   /**
-   * The response so far, as encoded parts followed by the keys that are not in a part yet. Keeping
-   * every key as a separate object would keep the garbage collector busy.
+   * The response so far consists of the encoded parts in #parts, followed by the keys in #kvs. Keys
+   * are merged into parts because one object per key would keep the garbage collector busy.
    */
   readonly #parts: Buffer[] = [];
   readonly #kvs: Buffer[] = [];
@@ -221,8 +225,8 @@ class RangeRead {
     if (this.#selected.length > 1) yield* this.#sort();
     for (const { key, history, sortBy } of this.#selected) {
       if (budget.isOver) yield;
-      // When sorting by value, #add reads the record a second time, even for keys_only, so charge
-      // that read to the budget.
+      // When the keys are sorted by value, #add reads each record a second time, even if
+      // `keys_only` is set. Charge that second read to the budget.
       if (typeof sortBy !== 'number') budget.spend(sortBy.length, 0);
       this.#add(key, history, history.positionAt(at));
     }
@@ -271,8 +275,9 @@ class RangeRead {
   }
 
   /**
-   * Collects a key for sorting. If the request has a small limit, as when a lock reads its queue,
-   * the key is inserted at its sorted position, and only the first `limit` + 1 keys are kept.
+   * Collects a key for sorting. If the request has a small limit, as it does when a lock reads its
+   * queue of waiters, the key is inserted at its sorted position, and only the first `limit` + 1
+   * keys are kept.
    */
   #select(key: KeyString, history: KeyHistory, sortBy: SortField): void {
     const selected = this.#selected;
@@ -312,8 +317,8 @@ class RangeRead {
   }
 
   /**
-   * Sorts the selected keys and keeps one more than the limit. Keys that compare equal stay in key
-   * order, even if the sort order is descending.
+   * Sorts the selected keys. If the request has a limit, keeps only the first `limit` + 1 keys.
+   * Keys that compare equal stay in key order, even if the sort order is descending.
    */
   *#sort(): Steps<void> {
     const { limit } = this.request;
@@ -340,8 +345,8 @@ class RangeRead {
 }
 
 /**
- * Whether the result needs another order than ascending keys. A sort target without a sort order
- * means ascending.
+ * Whether the result must be in an order other than ascending key order. If the request has a sort
+ * target but no sort order, the result is sorted by that target in ascending order.
  */
 function needsSort({ sortTarget, sortOrder }: RangeRequest): boolean {
   return sortTarget !== SortTarget.KEY || sortOrder === SortOrder.DESCEND;
@@ -349,9 +354,9 @@ function needsSort({ sortTarget, sortOrder }: RangeRequest): boolean {
 
 /**
  * The number of keys to collect. With a limit, one extra key is collected to find out whether there
- * are more keys. Sorting needs all keys of the range. There is one exception, as in etcd: if the
- * request has a sort target but no sort order and no filters, only the first `limit` + 1 keys are
- * collected and sorted.
+ * are more keys. A sorted read must collect all keys of the range, with one exception that matches
+ * etcd: if the request has a sort target but no sort order and no filters, only the first
+ * `limit` + 1 keys are collected and sorted.
  */
 function keysToCollect(request: RangeRequest): number {
   if (request.countOnly) return 0;
@@ -360,7 +365,7 @@ function keysToCollect(request: RangeRequest): number {
   return request.limit <= 0 || needsAll ? Infinity : request.limit + 1;
 }
 
-/** Applies the filters for mod_revision and create_revision of a range. */
+/** Whether a key passes the request's filters on mod_revision and create_revision. */
 function passesFilters(request: RangeRequest, history: KeyHistory, position: number): boolean {
   const mod = history.main(position);
   const create = history.create(position);
@@ -410,15 +415,18 @@ function keyFromIndex(key: KeyString, history: KeyHistory, position: number, lea
 }
 
 /*
- * The limits of one part of a range, for KV.RangeStream. A part is read in one turn of the event
- * loop.
+ * KV.RangeStream returns a range in parts, and reads each part in one turn of the event loop. The
+ * following limits apply to each part.
  */
 
 /** The maximum number of returned keys. */
 const PART_KEYS = 1_000;
 /** The maximum number of visited keys, including deleted ones. */
 const PART_VISITED_KEYS = 10_000;
-/** The limit on the bytes of the returned keys and values. The last key may exceed it. */
+/**
+ * The size limit for the returned keys and values. The last key of a part may take the part over
+ * this limit.
+ */
 const PART_BYTES = 1024 * 1024;
 
 /**
@@ -428,7 +436,7 @@ const PART_BYTES = 1024 * 1024;
 export interface RangePart {
   /** The current revision. */
   readonly revision: number;
-  /** The encoded fields `kvs` of a RangeResponse. */
+  /** The keys of this part, encoded as the repeated field `kvs` of a RangeResponse. */
   readonly kvs: Buffer;
   readonly count: number;
   /** The key at which the next part begins, or null if this is the last part. */

@@ -3,8 +3,8 @@ import { decodeEntry } from './commands.js';
 import type { KvStateMachine } from './state-machine.js';
 
 /**
- * Applies entries to the state machine of a stopped member, and flushes it. The entries may be
- * uncommitted, so a member with the resulting state must never rejoin its cluster.
+ * Applies entries to the state machine of a stopped member, and then flushes the state machine. The
+ * entries may be uncommitted, so a member with the resulting state must never rejoin its cluster.
  *
  * @param entries the entries after `first.appliedIndex`
  * @param requireVersion throws if this build cannot apply commands of the given version

@@ -39,17 +39,17 @@ export function* blockRemovals({ receivedBytes }: Upload): Iterable<KvWrite> {
 }
 
 /**
- * The restore of a backup into a running cluster (docs/design/backups.md). The backup arrives in
- * the log, part by part, while writes are refused. After the step FINISH, the member must flush the
- * state machine, call `completeRestore` on its store, and open the state machine again. Each step
- * can be repeated.
+ * Tracks the restore of a backup into a running cluster (docs/design/backups.md). The backup
+ * arrives through the Raft log, part by part, and writes are refused during that time. After the
+ * step FINISH, the member must flush the state machine, call `completeRestore` on its store, and
+ * open the state machine again. Each step can be repeated.
  *
  * Invariant: an upload exists only as long as the lease with the same id exists. The table `upload`
  * contains exactly the blocks that were received for that upload.
  */
 export class RestoreTable {
   #writes: KvWrite[] = [];
-  /** The size of the changes since takeWrites(). */
+  /** The size of the changes made since the last call of takeWrites(). */
   pendingBytes = 0;
 
   /** @param completed the ids of the earlier restores */
@@ -96,7 +96,10 @@ export class RestoreTable {
     this.upload = undefined;
   }
 
-  /** Returns the changes since the last call, to be written to the store in this order. */
+  /**
+   * Returns the changes since the last call. They must be written to the store in the returned
+   * order.
+   */
   takeWrites(): KvWrite[] {
     this.pendingBytes = 0;
     return this.#writes.splice(0);

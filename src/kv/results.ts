@@ -2,13 +2,13 @@ import { KvError } from './errors.js';
 
 /**
  * The result of a command or a read: a response message without its header. The header is field 1
- * of etcd's responses, so the gRPC services write it in front of `body` and need not decode
- * anything.
+ * of etcd's responses, so the gRPC services can write the header in front of `body` without
+ * decoding anything.
  */
 export interface KvResult {
-  /** The store's revision after the command, for the header. */
+  /** The store's revision after the command. It goes into the response header. */
   readonly revision: number;
-  /** The encoded response, all fields but the header. */
+  /** The encoded response, with all fields except the header. */
   readonly body: Uint8Array;
 }
 
@@ -18,13 +18,14 @@ export type ApplyOutcome = KvResult | KvError;
 /** The largest response in bytes, as in etcd. */
 export const MAX_REPLY_BYTES = 2 ** 31 - 1 - 1024;
 /**
- * The size limit for the results of one transaction. Without it, 128 operations could read the
- * whole key space 128 times, on every member. The limit is part of the state machine, so all
- * members reject the same transactions. It also applies to deletions that return previous values.
+ * The size limit for the results of one transaction. Without this limit, a transaction with 128
+ * operations could read the whole key space 128 times, on every member. The limit is part of the
+ * state machine, so all members reject the same transactions. It also applies to deletions that
+ * return previous values.
  */
 export const MAX_TXN_REPLY_BYTES = 128 * 1024 * 1024;
 
-/** The maximum number of bytes for the tag and the length of a field. */
+/** The maximum number of bytes that the tag and the length prefix of a protobuf field take. */
 export const FIELD_BYTES = 6;
 
 /** Limits the size of a response while it is built. */

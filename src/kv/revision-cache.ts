@@ -1,6 +1,6 @@
 /**
- * The number of segments in the cache, which discards one segment at a time. A record that is
- * larger than a segment is not cached.
+ * The number of segments in the cache. When the cache is full, it discards one segment at a time. A
+ * record that is larger than a segment is not cached.
  */
 const SEGMENTS = 32;
 const BYTES_PER_SLOT = 128;
@@ -12,9 +12,9 @@ const BYTES_PER_SLOT = 128;
 const HEAD_BYTES = 16;
 
 /**
- * The multiplier that hashes a main revision to a slot. The sub-revisions of a revision use the
- * slots that follow. Multiples of the golden ratio are spread evenly, which leaves the most free
- * slots for them.
+ * The multiplier that hashes a main revision to a slot. The sub-revisions of that revision use the
+ * slots that follow. Multiplying by the golden ratio spreads the main revisions evenly over the
+ * slots, which leaves as much room as possible between them for the sub-revisions.
  */
 const GOLDEN_RATIO_32 = 0x9e3779b9;
 
@@ -36,8 +36,8 @@ export class RevisionCache {
    */
   #slots: Float64Array | null = null;
   /**
-   * The number of the segment that is being filled. It starts high enough that address 0, which an
-   * empty slot contains, lies in a discarded segment.
+   * The number of the segment that is being filled. An empty slot contains address 0, so the
+   * numbering starts high enough that address 0 appears to lie in an already discarded segment.
    */
   #newest = SEGMENTS;
   #freeBytes = 0;
@@ -46,7 +46,10 @@ export class RevisionCache {
     this.#segmentBytes = Math.floor(maxBytes / SEGMENTS);
   }
 
-  /** Returns a view, which keeps its whole segment in memory. */
+  /**
+   * Returns a view of the cached record. As long as the view is referenced, the whole segment that
+   * contains the record stays in memory.
+   */
   get(main: number, sub: number): Buffer | undefined {
     const address = this.#slots?.[findSlot(main, sub, this.#slots.length)];
     if (address === undefined) return undefined;

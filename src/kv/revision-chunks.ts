@@ -3,28 +3,30 @@ import { DamagedStoreError } from './errors.js';
 import type { KvStore, KvWrite, Revision } from './ports.js';
 
 /*
- * The table `revision` contains chunks of consecutive changes, because LevelDB costs much more per
- * value than per byte (docs/decisions/0017). Numbers are big-endian.
+ * The table `revision` groups consecutive changes into chunks, because LevelDB's cost depends much
+ * more on the number of values than on their size (docs/decisions/0017). Numbers are big-endian.
  *
- *   key     main (8 bytes) and sub (4) of the first change that the chunk had when it was new,
- *           number of its changes (1)
+ *   key     main (8 bytes) and sub (4) of the chunk's first change when the chunk was created,
+ *           followed by the current number of changes in the chunk (1)
  *   value   for each change: main (8), sub (4), length (4), mvccpb.KeyValue
  *
- * A chunk can only lose changes, and then gets a new key. The value of a key thus never changes, as
+ * Changes can be removed from a chunk, but never added to it. A removal lowers the number of
+ * changes, so the chunk gets a new key. The value stored under a key is thus never overwritten, as
  * KvStore requires.
  */
 export const REVISION_BYTES = 12;
 const HEAD_BYTES = REVISION_BYTES + 4;
 
 /**
- * Chunks are small, because reading or removing one change costs as much as reading or rewriting
- * its whole chunk. A chunk may exceed this size only if it holds a single change.
+ * Chunks are small, because reading one change requires reading its whole chunk, and removing one
+ * change requires rewriting the chunk. A chunk may exceed this size only if it holds a single
+ * change.
  */
 const MAX_CHUNK_BYTES = 2048;
 const MAX_CHUNK_CHANGES = 16;
 
 export interface StoredChange extends Revision {
-  /** An encoded KeyValue; for a deletion only key and mod_revision. */
+  /** An encoded KeyValue. For a deletion, it contains only `key` and `mod_revision`. */
   readonly kv: Buffer;
 }
 
@@ -64,7 +66,7 @@ export function encodeChunk(changes: readonly StoredChange[]): Buffer {
   return chunk;
 }
 
-/** Returns views into the chunk. */
+/** Returns the changes in a chunk. Their `kv` buffers are views into the chunk, not copies. */
 export function decodeChunk(chunk: Buffer): StoredChange[] {
   const changes: StoredChange[] = [];
   for (let at = 0, end; at < chunk.length; at = end) {
@@ -78,7 +80,7 @@ export function decodeChunk(chunk: Buffer): StoredChange[] {
   return changes;
 }
 
-/** Divides changes into new chunks. They must be in the order of their revisions. */
+/** Divides changes into new chunks. The changes must be sorted by revision. */
 export function* chunkWrites(changes: Iterable<StoredChange>): Iterable<KvWrite> {
   let chunk: StoredChange[] = [];
   let bytes = 0;
@@ -105,12 +107,15 @@ const COUNT = 2;
 const BYTES = 3;
 const STRIDE = 4;
 
-/** What the store needs for a chunk besides its value: key, checksum, and the fields of LevelDB. */
+/**
+ * The bytes that a chunk takes in the store in addition to its value. They hold the key, the
+ * checksum and LevelDB's own fields.
+ */
 const CHUNK_OVERHEAD_BYTES = 32;
 
 /**
- * Finds and removes the changes in the store. Keeps the keys of all chunks in memory, because
- * LevelDB can synchronously read only an exact key, and cannot search for the nearest one.
+ * Finds and removes the changes in the store. Keeps the keys of all chunks in memory, because a
+ * synchronous LevelDB read needs the exact key and cannot search for the nearest one.
  */
 export class RevisionChunks {
   /**
@@ -121,14 +126,17 @@ export class RevisionChunks {
   #keys = new Float64Array(STRIDE);
   #end = 0;
   #deletedChunks = 0;
-  /** The former keys of the chunks that the latest write replaces, by position. */
+  /**
+   * For each chunk that the latest write rewrites under a new key, maps the chunk's position to its
+   * former key.
+   */
   readonly #replaced = new Map<number, Buffer>();
   /** The chunk that was read last. The next read often needs it too. */
   #last: { readonly position: number; readonly chunk: Buffer } | null = null;
 
   constructor(private readonly store: Pick<KvStore, 'get'>) {}
 
-  /** Adds the key of a chunk that comes after all others. */
+  /** Adds the key of a chunk. The chunk must come after all existing chunks in key order. */
   add(key: Buffer, valueBytes: number): void {
     if (this.#end === this.#keys.length) {
       const larger = new Float64Array(2 * this.#end);
@@ -162,7 +170,8 @@ export class RevisionChunks {
   }
 
   /**
-   * A view of the KeyValue of a change, or null. A removed change may still be found.
+   * Returns a view of the encoded KeyValue of a change, or null if the change is not found. A
+   * change that has already been removed may still be found.
    *
    * @throws when the store is damaged
    */
@@ -173,7 +182,7 @@ export class RevisionChunks {
     return this.findInLast(main, sub);
   }
 
-  /** Like find(), but only in the chunk that was read last. */
+  /** Like find(), but searches only the chunk that was read last. */
   findInLast(main: number, sub: number): Buffer | null {
     if (this.#last === null) return null;
     const { chunk } = this.#last;
@@ -186,10 +195,10 @@ export class RevisionChunks {
   }
 
   /**
-   * Builds the argument for KvStore.write, which iterates it once all earlier writes are in the
-   * store.
+   * Builds the argument for KvStore.write. That method iterates over the argument only after all
+   * earlier writes have reached the store.
    *
-   * @param removed the changes to remove, which those earlier writes have stored
+   * @param removed the changes to remove. They must have been stored by those earlier writes
    */
   *writes(added: Iterable<StoredChange>, removed: readonly Revision[]): Iterable<KvWrite> {
     this.#replaced.clear();
@@ -209,8 +218,8 @@ export class RevisionChunks {
     const deletion: KvWrite = { table: 'revision', key: this.#keyAt(position), value: null };
     const isKept = (change: Revision) =>
       !removed.some(({ main, sub }) => main === change.main && sub === change.sub);
-    // If all changes of the chunk are removed, delete the chunk without reading it. This saves the
-    // most for a large value, which is always alone in its chunk.
+    // If all changes of the chunk are being removed, delete the chunk without reading it. Skipping
+    // the read matters most for a large value, which is always alone in its chunk.
     const isAll = removed.length === this.#keys[position + COUNT];
     const kept = isAll ? [] : decodeChunk(this.#read(position)).filter(isKept);
     this.#keys[position + COUNT] = kept.length;
@@ -257,7 +266,10 @@ export class RevisionChunks {
     );
   }
 
-  /** The last chunk that starts at or before a revision; negative if there is none. */
+  /**
+   * Returns the position of the last chunk that starts at or before the given revision, or a
+   * negative number if there is no such chunk.
+   */
   #findPosition(main: number, sub: number): number {
     const keys = this.#keys;
     let low = 0;

@@ -8,16 +8,16 @@ import { REVISION_BYTES, type RevisionChunks, type StoredChange } from './revisi
 import { encodeKeyValue } from './wire/key-value.js';
 
 /**
- * How many bytes a removal adds to pendingBytes, which decides how many removals fit into a batch.
- * With a smaller value, batches would be larger. With a larger value, the removals from one chunk
- * would be spread over more batches, each of which rewrites the chunk.
+ * The number of bytes that each removal adds to pendingBytes. This number determines how many
+ * removals fit into a batch. With a smaller value, batches would be larger. With a larger value,
+ * the removals from one chunk would be spread over more batches, each of which rewrites the chunk.
  */
 const REMOVAL_BYTES = 256;
 
 /**
  * A record above this size is usually alone in its chunk, and the operating system already caches
- * the chunk, so caching a copy saves little. Such records therefore go into a separate small cache,
- * and only when they are read as a single key, not as part of a range.
+ * the chunk, so caching a copy saves little. Such records therefore have a separate, small cache.
+ * They are added to it only by reads of a single key, not by range reads.
  */
 const MAX_SMALL_RECORD_BYTES = 1024;
 const LARGE_RECORDS_PART = 1 / 16;
@@ -46,8 +46,8 @@ export interface RecordTotals {
 type Unflushed = Buffer | KeyString;
 
 /**
- * The unflushed records of one revision. Most revisions have a single record, and wrapping it in an
- * array would allocate two more objects for each write.
+ * The unflushed records of one revision. Most revisions have a single record. Such a record is kept
+ * without an array, because the array would allocate two more objects for each write.
  */
 type UnflushedRevision = Unflushed | Unflushed[];
 
@@ -59,7 +59,9 @@ function toRecord(unflushed: Unflushed, main: number): Buffer {
   return typeof unflushed === 'string' ? encodeDeletion(unflushed, main) : unflushed;
 }
 
-/** Changes to write to the store. Pass the batch to flushed() afterwards. */
+/**
+ * Changes to write to the store. After writing them, the caller must pass the batch to flushed().
+ */
 export interface RevisionBatch {
   readonly writes: Iterable<KvWrite>;
   /** The last revision in the batch. */
@@ -96,8 +98,8 @@ function* encodeChanges(
  * flushed. Older ones are read from the store, through a cache.
  *
  * Invariant: #unflushedFrom <= #untakenFrom. Revisions below #unflushedFrom are read from the
- * store, and all others from memory. #unflushedFrom passes a revision only after its batch is
- * written, so a record can be read throughout its flush.
+ * store, and all others from memory. #unflushedFrom advances past a revision only after the batch
+ * with that revision has been written, so a record remains readable while it is being flushed.
  */
 export class RevisionStore implements RecordTotals {
   /** The number and the size of all records, including unflushed ones. */
@@ -107,7 +109,10 @@ export class RevisionStore implements RecordTotals {
   largestBytes: number;
   readonly #smallRecords: RevisionCache;
   readonly #largeRecords: RevisionCache;
-  /** The records from revision #unflushedFrom on, by revision and then by sub-revision. */
+  /**
+   * The records of revision #unflushedFrom and all later revisions, indexed by revision and then by
+   * sub-revision.
+   */
   #unflushed: UnflushedRevision[] = [];
   #unflushedFrom: number;
   /** The first revision that is not in any batch yet. */
@@ -119,8 +124,8 @@ export class RevisionStore implements RecordTotals {
 
   /**
    * @param revision the last revision in the store
-   * @param onDamage called when a read of the store has failed. Returns the error to be thrown
-   *   instead
+   * @param onDamage called when a read of the store has failed. It receives the store's error, and
+   *   returns the error to throw in its place
    */
   constructor(
     private readonly chunks: RevisionChunks,
@@ -152,10 +157,11 @@ export class RevisionStore implements RecordTotals {
   }
 
   /**
-   * Adds the next sub-revision of `main`, which is the last revision or the one after it.
+   * Adds a record as the next sub-revision of revision `main`. `main` must be the last revision or
+   * the one after it.
    *
-   * @param record for a deletion, its key
-   * @param bytes see storedBytes
+   * @param record the encoded KeyValue, or only the key if the change is a deletion
+   * @param bytes the size of the record, as computed by the function storedBytes()
    */
   append(main: number, record: Unflushed, bytes: number): void {
     const position = main - this.#unflushedFrom;
@@ -169,8 +175,8 @@ export class RevisionStore implements RecordTotals {
   }
 
   /**
-   * The encoded KeyValue of a change, or null. The sub-revisions of a revision that is not
-   * compacted have no gaps. The caller may keep the result.
+   * Returns the encoded KeyValue of a change, or null if there is no such change. Unless a revision
+   * is compacted, its sub-revisions are numbered without gaps. The caller may keep the result.
    *
    * @throws DamagedStoreError
    */
@@ -180,12 +186,15 @@ export class RevisionStore implements RecordTotals {
     return record === undefined ? null : toRecord(record, main);
   }
 
-  /** Removes and returns the last record of the last revision, which must not be in a batch yet. */
+  /**
+   * Removes and returns the last record of the last revision. That revision must not be in a batch
+   * yet.
+   */
   undo(main: number): Buffer {
     const records = toList(this.#unflushed[main - this.#unflushedFrom]);
     const record = toRecord(records.pop()!, main);
     // If the revision had only one record, toList() has wrapped it in a temporary list, so pop()
-    // has not changed #unflushed. This line then removes the record from #unflushed.
+    // has not changed #unflushed. In that case, the next line removes the record from #unflushed.
     if (records.length === 0) this.#unflushed.length = main - this.#unflushedFrom;
     const bytes = storedBytes(record);
     this.#untakenBytes -= bytes;
@@ -195,15 +204,15 @@ export class RevisionStore implements RecordTotals {
   }
 
   /**
-   * The encoded KeyValue of a change, which must exist. The result is a view into a large buffer,
-   * so the caller must copy it to keep it.
+   * Returns the encoded KeyValue of a change. The change must exist. The result is a view into a
+   * large buffer, so a caller that wants to keep the result must copy it.
    *
    * @param isScan whether this is one of many records that a range reads
    * @throws DamagedStoreError
    */
   read(main: number, sub: number, isScan = false): Buffer {
     if (main >= this.#unflushedFrom) return this.#readUnflushed(main, sub);
-    // Only a record for which a chunk must be loaded from the store is added to the cache. Records
+    // A record is added to the cache only if its chunk has to be loaded from the store. Records
     // that are found in the most recently loaded chunk are returned without being cached.
     const known = this.#cached(main, sub) ?? this.chunks.findInLast(main, sub);
     if (known) return known;
@@ -214,8 +223,8 @@ export class RevisionStore implements RecordTotals {
 
   /**
    * Like read(), but does not add the record to the cache. It is meant for computing a hash and for
-   * reading the history for a watch, which would otherwise evict everything from the cache. The
-   * caller may keep the result.
+   * reading the history for a watch. With read(), these tasks would evict everything from the
+   * cache. The caller may keep the result.
    */
   readOnce(main: number, sub: number): Buffer {
     if (main >= this.#unflushedFrom) return this.#readUnflushed(main, sub);
@@ -223,7 +232,7 @@ export class RevisionStore implements RecordTotals {
     return cached ? Buffer.from(cached) : this.#load(main, sub);
   }
 
-  /** Removes a compacted change. @param bytes size of its record */
+  /** Removes a compacted change. @param bytes the size of the change's record */
   remove(main: number, sub: number, bytes: number): void {
     this.#removals.push({ main, sub });
     this.#untakenBytes += REMOVAL_BYTES;
@@ -231,7 +240,7 @@ export class RevisionStore implements RecordTotals {
     this.count--;
   }
 
-  /** All changes since the last batch. */
+  /** Returns a new batch with all changes that were made since the previous batch was taken. */
   takeBatch(): RevisionBatch {
     const end = this.#unflushedFrom + this.#unflushed.length;
     const from = this.#untakenFrom;

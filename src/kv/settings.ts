@@ -2,12 +2,14 @@ import type { Member } from '../rpc/generated/raftkv.store.js';
 
 /** The replicated settings of a self-managed cluster (docs/decisions/0034). */
 export interface ClusterSettings {
-  /** How many members should vote. 0 until all voters have published their `--voters`. */
+  /**
+   * How many members should vote. It is 0 until all voters have published their `--voters` option.
+   */
   readonly voters: number;
   /**
-   * The latest `--voters` value that all members agreed on. `voters` is set from the option only
-   * when the members agree on a new value, so an unchanged option does not undo a `setVoterCount`
-   * command.
+   * The latest `--voters` value that all members agreed on. The field `voters` is set to the
+   * option's value only when the members agree on a new value, so an unchanged option does not undo
+   * a `setVoterCount` command.
    */
   readonly agreedVotersOption: number;
 }
@@ -18,8 +20,8 @@ type Publication = Pick<Member, 'isLearner'> & Partial<Pick<Member, 'votersOptio
 
 /**
  * Returns the settings after the members have changed. The cluster adopts a new `--voters` value
- * once all its members have it. A rolling restart therefore changes the number of voters, but
- * restarting a single replica does not.
+ * once all members run with that value. A rolling restart with a new value therefore changes the
+ * number of voters, but restarting only a single replica with it does not.
  */
 export function settingsAfter(
   settings: ClusterSettings,
@@ -33,7 +35,8 @@ export function settingsAfter(
     .filter(({ management }) => !management?.isStopping)
     .flatMap(({ votersOption }) => votersOption || []);
   const [option = 0] = options;
-  // The last remaining or last running replica must not decide for the whole cluster.
+  // If only one of several members is left to count, its option must not decide the number of
+  // voters for the whole cluster.
   const isAlone = options.length === 1 && members.length > 1;
   const areEnough = options.length > settings.voters / 2 && !isAlone;
   const isAgreed = areEnough && options.every((one) => one === option);

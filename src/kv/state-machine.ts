@@ -38,7 +38,8 @@ export interface KvStateMachineOptions {
   /** See `loadIndex`. */
   readonly requireMemory?: ((bytes: number) => void) | undefined;
   /**
-   * Called when a read or a write of the store has failed. Returns the error to be thrown instead.
+   * Called when a read or a write of the store has failed. It receives the store's error, and
+   * returns the error to throw in its place.
    */
   readonly onDamage?: (error: Error) => Error;
 }
@@ -51,9 +52,9 @@ export interface KvStateMachineOptions {
  * results on every member. All methods but open() and flush() are synchronous. Changes stay in
  * memory until flush(). After a crash they are applied again from the log.
  *
- * Invariant: the store holds the effects of exactly the entries through the applied index that it
- * records, and never a partially applied command. After a failure that may have left partial
- * changes in memory, no flush begins.
+ * Invariant: the store records an applied index, and holds the effects of exactly the entries up to
+ * and including that index. It never holds a partially applied command. After a failure that may
+ * have left partial changes in memory, no flush begins.
  */
 export class KvStateMachine {
   readonly #store: KvStore;
@@ -64,7 +65,7 @@ export class KvStateMachine {
   readonly #tables: Tables;
   #appliedIndex: number;
   #appliedTerm: number;
-  /** The applied index in the store. */
+  /** The applied index that was last written to the store. */
   #flushedIndex: number;
   readonly #onDamage: (error: Error) => Error;
   /** The budget for the current step of the command that is being applied. */
@@ -77,9 +78,10 @@ export class KvStateMachine {
   #failure: Error | null = null;
 
   /**
-   * Reads the whole store to build the index. The caller must close `store` after close().
+   * Reads the whole store to build the index. The caller must close `store` after closing the state
+   * machine.
    *
-   * @throws the error of the store when it is damaged
+   * @throws the store's error if the store is damaged
    */
   static async open(store: KvStore, options: KvStateMachineOptions = {}): Promise<KvStateMachine> {
     const state = await loadState(store);
@@ -136,8 +138,8 @@ export class KvStateMachine {
   }
 
   /**
-   * The current revision. It is 1 before the first change, unless the store began with
-   * `emptyStateAt`.
+   * The current revision. It is 1 before the first change, unless the store was created at a later
+   * revision with `emptyStateAt`.
    */
   get revision(): number {
     return this.#mvcc.revision;
@@ -158,14 +160,14 @@ export class KvStateMachine {
     return this.#mvcc.index.liveKeys;
   }
 
-  /** Counters since the store was opened. */
+  /** Counters for metrics. They start at 0 when the store is opened. */
   get counts(): Readonly<Mvcc['counts']> {
     return this.#mvcc.counts;
   }
 
   /**
-   * Whether there is anything to flush: an applied entry, even one that changed nothing, or a
-   * compaction step.
+   * Whether there is anything to flush. This is the case after an entry was applied, even if the
+   * entry changed nothing, and after a compaction step has removed changes.
    */
   get hasChanges(): boolean {
     return this.#appliedIndex > this.#flushedIndex || this.pendingBytes > 0;
@@ -227,8 +229,8 @@ export class KvStateMachine {
   }
 
   /**
-   * Sets the members of a new cluster. Must be called before the first command, with the same
-   * members everywhere.
+   * Sets the members of a new cluster. Must be called before the first command, and every member
+   * must pass the same list.
    *
    * @throws Error when the store is not a new one
    */
@@ -266,7 +268,9 @@ export class KvStateMachine {
     return this.#members.removed;
   }
 
-  /** Applies a committed entry without a command, such as the first entry of a new leader. */
+  /**
+   * Applies a committed entry that contains no command, such as the first entry of a new leader.
+   */
   applyNoop(index: number, term: number): void {
     this.#expectNext(index);
     this.#advance(index, term);
@@ -275,10 +279,10 @@ export class KvStateMachine {
   /**
    * Applies the committed entry at `index`, which must be the one after appliedIndex.
    *
-   * For a command that visits or changes more than `maxKeys` keys, this is only the first step. It
-   * returns null then, and the caller must call continueApply(), once in each turn of the event
-   * loop, until it returns the outcome. Meanwhile reads see the state before the command, and the
-   * caller must not call flush().
+   * If the command visits or changes more than `maxKeys` keys, this call runs only the first step
+   * and returns null. The caller must then call continueApply() once per turn of the event loop,
+   * until continueApply() returns the outcome. Meanwhile reads see the state before the command,
+   * and the caller must not call flush().
    *
    * @throws Error when the state of this member is damaged. The member must stop
    */
@@ -322,14 +326,17 @@ export class KvStateMachine {
   }
 
   /**
-   * Whether the command being applied is changing the keys of leases. Reads of a lease's keys must
-   * wait until the command completes.
+   * Whether the command being applied is changing which keys are attached to leases. Reads of a
+   * lease's keys must wait until the command completes.
    */
   get isAttaching(): boolean {
     return this.isApplying && this.#mvcc.leases.isCommitting;
   }
 
-  /** Estimates what a write would cost now, so that it can be checked before it is proposed. */
+  /**
+   * Estimates what a write would cost now, so that the cost can be checked before the write is
+   * proposed.
+   */
   costOf(write: Write): WriteCost {
     return costOfWrite(this.#mvcc.index, write, this.#mvcc.records);
   }
@@ -377,8 +384,8 @@ export class KvStateMachine {
 
   /**
    * Runs one step of the compaction: reads up to `maxKeys` keys and removes up to `maxKeys`
-   * revisions. The next flush writes the removals. Does nothing while an open range or hash needs
-   * the revisions, and while a command is being applied.
+   * revisions. The next flush writes the removals. Does nothing if an open range read or hash
+   * computation still needs the revisions, or if a command is being applied.
    *
    * @returns whether work remains
    */
@@ -397,7 +404,8 @@ export class KvStateMachine {
    * meanwhile go into the next batch. Must not be called between the steps of beginApply() and
    * continueApply().
    *
-   * @throws the error of the store. The member must stop, and every later flush fails too
+   * @throws the store's error if the write fails. The member must then stop, and every later flush
+   *   fails too
    */
   async flush(): Promise<void> {
     this.#throwIfFailed();
@@ -421,7 +429,11 @@ export class KvStateMachine {
     this.#compaction.onFlushed(state.finishedCompactRevision);
   }
 
-  /** Discards all changes that are not flushed. @param reason the error of all later calls */
+  /**
+   * Discards all changes that are not flushed.
+   *
+   * @param reason the error that later calls throw
+   */
   close(reason?: Error): void {
     this.#failure = reason ?? this.#failure ?? new Error('the state machine is closed');
     this.#applying = null;

@@ -9,7 +9,7 @@ export type Steps<T> = Generator<undefined, T, undefined>;
 /** The most bytes that one step reads or writes. */
 export const STEP_BYTES = 4 * 1024 * 1024;
 
-/** Limits one step. */
+/** Limits how much work is done in one step. */
 export class StepBudget {
   #keysLeft: number;
   #bytesLeft = STEP_BYTES;
@@ -31,9 +31,9 @@ export class StepBudget {
   /**
    * Begins the next step.
    *
-   * @param slice ends the step early when its time is up. Limits on keys and bytes are not enough,
-   *   because reading one value can take milliseconds on a slow disk, or while V8 does some garbage
-   *   collection work for each new buffer
+   * @param slice a time slice. The step ends early if this time runs out. The limits on keys and
+   *   bytes are not enough, because reading one value can take milliseconds. That happens on a slow
+   *   disk, and when V8 does garbage collection work each time a buffer is allocated
    */
   renew(maxKeys: number, slice = ENDLESS, maxBytes = STEP_BYTES): void {
     this.#slice = slice;
@@ -41,7 +41,10 @@ export class StepBudget {
     this.#bytesLeft = maxBytes;
   }
 
-  /** Counts keys, or revisions of them, and the bytes that were read or written. */
+  /**
+   * Charges the budget for `bytes` bytes that were read or written, and for `keys` items that were
+   * processed. An item is a key or one revision of a key.
+   */
   spend(bytes: number, keys = 1): void {
     this.#keysLeft -= keys;
     this.#bytesLeft -= bytes;
@@ -54,7 +57,7 @@ export class StepBudget {
 
 /** Lists up to this length are sorted in one piece. */
 const MAX_SORTED_AT_ONCE = 4096;
-/** While sorting, moving this many items is charged to the budget like reading one key. */
+/** During a sort, moving this many items uses as much of the budget as reading one key. */
 const MOVES_PER_KEY = 16;
 
 /**

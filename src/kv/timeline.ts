@@ -1,4 +1,7 @@
-/* The lineage of the data, as the state machine stores it. */
+/*
+ * The record of which timeline the data belongs to, and of the timelines that came before it. The
+ * state machine stores this record.
+ */
 import type { Logger } from '../lib/logger.js';
 import type { StateRecord } from '../rpc/generated/raftkv.store.js';
 
@@ -25,8 +28,8 @@ const EPOCH_MS = 1_735_689_600_000;
  */
 const LONG_REVISION = 10 ** 14;
 /**
- * How much a new timeline adds to the revision if the clock cannot raise it, because the revision
- * is already higher than the one derived from the clock.
+ * A new timeline normally continues at a revision that is derived from the clock. If that would not
+ * raise the revision, this amount is added to the highest known revision instead.
  */
 const FALLBACK_RAISE = 1_000_000_000;
 
@@ -46,7 +49,8 @@ export interface TimelineRecord {
   /**
    * The timelines that were begun by restoring a backup into the running cluster, newest first. The
    * Raft log continues across such a restore, so `id` does not change, and members still identify
-   * their timeline by `id`. Only backups record the newest timeline of this list instead.
+   * their timeline by `id`. A new backup, however, records the first entry of this list as its
+   * timeline.
    */
   readonly restores: readonly bigint[];
 }
@@ -62,7 +66,7 @@ export function readTimeline(state: StateRecord): TimelineRecord {
   };
 }
 
-/** The reverse of `readTimeline`. */
+/** Converts a timeline to fields of the state record. This is the reverse of `readTimeline`. */
 export function timelineFields(timeline: TimelineRecord) {
   return {
     timelineId: timeline.id,
@@ -75,8 +79,8 @@ export function timelineFields(timeline: TimelineRecord) {
 }
 
 /**
- * Returns the ID of the timeline that new backups record, followed by the IDs of the earlier
- * timelines, starting with its parent. Each ID appears once.
+ * Returns a list of timeline IDs without duplicates. The first is the timeline that new backups
+ * record, the second is that timeline's parent, and the rest are the other earlier timelines.
  */
 export function timelineChain(timeline: TimelineRecord, clusterId: bigint): bigint[] {
   const { restores, id, ancestors, restoredFrom } = timeline;

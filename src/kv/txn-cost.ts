@@ -17,10 +17,10 @@ import type { StepBudget, Steps } from './steps.js';
 
 /*
  * A small transaction can be expensive, because it can copy large values and visit all keys
- * thousands of times. Every member does this work while all other writes wait, and repeats it when
- * it replays its log. The cost is therefore checked before the proposal. It is checked again when
- * the transaction is applied, because the keys may have changed. These limits are part of the state
- * machine (see COMMAND_VERSION).
+ * thousands of times. Every member does this work while all other writes wait, and repeats the work
+ * when replaying its log. The cost is therefore checked before the transaction is proposed. It is
+ * checked again when the transaction is applied, because the keys may have changed. The limits
+ * below are part of the state machine (see COMMAND_VERSION).
  */
 
 /**
@@ -28,9 +28,15 @@ import type { StepBudget, Steps } from './steps.js';
  * `ignore_value`. The limit is larger than any single value.
  */
 const MAX_COPIED_BYTES = 64 * 1024 * 1024;
-/** The limit on the number of keys in the ranges of all conditions and operations. */
+/**
+ * The maximum number of keys that the conditions and operations of a transaction may visit in
+ * total.
+ */
 const MAX_VISITED_KEYS = 5_000_000;
-/** In a large store, the limit on visited keys rises to this multiple of its key count. */
+/**
+ * The number of keys in the store is multiplied by this factor. If the result is larger than
+ * MAX_VISITED_KEYS, the result is used as the limit instead.
+ */
 const MAX_VISITS_OF_ALL_KEYS = 2;
 /**
  * The limit on all bytes that a transaction reads and writes. The total is known only while the
@@ -48,8 +54,9 @@ export type Write = PutRequest | DeleteRangeRequest | TxnRequest;
 const MEASURED_KEYS = 10_000;
 const MEASURED_KEYS_OF_RANGE = 16;
 /**
- * If a range cannot read more than this many bytes, the estimate uses its upper bound instead of
- * looking up the sizes of its keys. An example is the read of the first key in a lock's queue.
+ * If a range is known to read at most this many bytes, the sizes of its keys are not looked up. The
+ * estimate then assumes that the range reads as much as it possibly can. An example of such a range
+ * is the read of the first key in a lock's queue.
  */
 const UNMEASURED_BYTES = 16 * 1024;
 
@@ -62,7 +69,7 @@ export interface WriteCost {
   readonly refusal: KvError | null;
 }
 
-/** What a write would cost now. */
+/** Estimates what the write would cost if it were applied now. */
 export function costOfWrite(index: KeyIndex, write: Write, records: RecordTotals): WriteCost {
   if ('ignoreValue' in write) {
     const copiedBytes = write.ignoreValue ? recordBytes(index, write.key) : 0;
@@ -80,21 +87,26 @@ export function costOfWrite(index: KeyIndex, write: Write, records: RecordTotals
   const { copiedBytes, refusal } = cost;
   // Each client that waits for a busy lock visits all keys that were deleted from the lock's queue
   // since the last compaction. That cost must not limit the number of waiting clients, so one pass
-  // over deleted keys is free: subtract those of the range that has the most deleted keys. If the
-  // transaction visits the same keys a second time, that visit still counts.
+  // over deleted keys is not counted. We take the range that has the most deleted keys, and
+  // subtract its deleted keys from the total. If the transaction visits the same keys a second
+  // time, that visit still counts.
   const visitedKeys = Math.max(0, cost.visitedKeys - cost.mostDeletedKeys);
   const readBytes = Math.min(new ValueReads(index, records).of(txn), MAX_TXN_BYTES);
   return { copiedBytes, visitedKeys, readBytes, refusal };
 }
 
-/** The size of a key's record, or 0 if the key does not exist. By default, its current record. */
+/**
+ * Returns the size of the key's record at `revision`, or 0 if the key does not exist at that
+ * revision. If `revision` is omitted, the current revision is used.
+ */
 function recordBytes(index: KeyIndex, key: KeyString, revision = Infinity): number {
   return index.find(key)?.liveBytesAt(revision) ?? 0;
 }
 
 /**
- * Returns null if the transaction is within the limits. Like `TxnCost.refusal`, but avoids counting
- * keys in the common case that the transaction has too few ranges to exceed the limit.
+ * Returns the error that rejects the transaction, or null if the transaction is within the limits.
+ * Unlike `TxnCost.refusal`, this function does not count keys in the common case where the
+ * transaction has too few ranges to exceed the limit.
  */
 export function refusalOfTxn(
   index: KeyIndex,
@@ -121,8 +133,8 @@ function costlyPartsOfOperation(request: RequestOp['request']): number {
 }
 
 /**
- * An upper bound on the cost of a transaction, computed from the index alone. The more expensive
- * branch is counted.
+ * An upper bound on the cost of a transaction, computed from the index alone. Of the transaction's
+ * two branches, only the more expensive one is counted.
  */
 class TxnCost {
   readonly copiedBytes: number;
@@ -132,10 +144,11 @@ class TxnCost {
   readonly #maxVisitedKeys: number;
 
   /**
-   * @param countsDeleted whether to count deleted keys that are not compacted yet. Their number
-   *   differs between members, so this must be false when a command is applied
-   * @param isCounted whether the index can count the keys of the revision that is read. If it
-   *   cannot, a range cannot stop at its limit and visits all its keys
+   * @param countsDeleted whether to count deleted keys that are not compacted yet. The number of
+   *   such keys differs between members, so this must be false when a command is applied
+   * @param isCounted whether the index can provide key counts for the revision that is read. If
+   *   not, a range request has to visit all its keys to count them, even if the request has a
+   *   `limit`
    */
   constructor(
     private readonly index: KeyIndex,
@@ -181,7 +194,11 @@ class TxnCost {
     return keys + operations;
   }
 
-  /** @param maxLiveKeys the visit ends after this many existing keys */
+  /**
+   * Returns the number of keys that a scan of the range visits. A single key counts as 0.
+   *
+   * @param maxLiveKeys the scan stops after it has found this many existing keys
+   */
   #keysIn({ key, rangeEnd }: KeyRange, maxLiveKeys = Infinity): number {
     if (rangeEnd === '' || maxLiveKeys === 0) return 0;
     const end = exclusiveEnd(key, rangeEnd);
@@ -192,7 +209,7 @@ class TxnCost {
   }
 }
 
-/** Estimates the bytes of the values that one transaction reads, from the index alone. */
+/** Uses only the index to estimate the total size of the values that one transaction reads. */
 class ValueReads {
   #keysLeft = MEASURED_KEYS;
 
@@ -238,9 +255,9 @@ class ValueReads {
   }
 
   /**
-   * Estimates the bytes that one range reads. If the range has too many keys to measure, it is
-   * assumed to hold all values of the store. If it has a limit, each of its values is assumed to be
-   * as large as the largest one measured.
+   * Estimates how many bytes are read from one range. If the range has too many keys to look up all
+   * their sizes, it is assumed to hold all values of the store. If the request has a limit, the
+   * estimate is at most `maxValues` times the largest size that was looked up in the range.
    */
   #bytesIn({ key, rangeEnd }: KeyRange, revision = Infinity, maxValues = Infinity): number {
     if (rangeEnd === '') return recordBytes(this.index, key, revision);
@@ -284,10 +301,10 @@ function maxVisitedKeys(range: RangeRequest): number {
 }
 
 /**
- * Runs the steps of a transaction, and rejects it if they read and write more than MAX_TXN_BYTES.
- * The sum only grows, and is checked at the end too, so the outcome does not depend on how the work
- * is divided into steps. Any other error from the steps is reported only if it occurred before the
- * limit was exceeded.
+ * Runs the steps of a transaction, and rejects the transaction if it reads and writes more than
+ * MAX_TXN_BYTES in total. The total never decreases, and it is checked after every step including
+ * the last, so the outcome does not depend on how the work is divided into steps. If a step throws
+ * a different KvError, that error is reported only if the limit has not been exceeded yet.
  */
 export function* withinByteLimit<T>(steps: Steps<T>, budget: StepBudget): Steps<T> {
   budget.spentBytes = 0;

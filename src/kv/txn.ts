@@ -46,15 +46,15 @@ export function* runTxn(mvcc: Mvcc, request: TxnRequest, budget: StepBudget): St
 }
 
 /**
- * Whether both branches contain only ranges, and no nested transactions. Such a transaction needs
- * no log entry.
+ * Whether every operation in both branches is a range request. A nested transaction makes the
+ * result false. A read-only transaction needs no log entry.
  */
 export function isReadOnlyTxn(request: TxnRequest): boolean {
   return request.success.every(isRange) && request.failure.every(isRange);
 }
 
 /**
- * Whether all operations of a read-only transaction are serializable. Then any member can answer
+ * Whether all operations of a read-only transaction are serializable. If so, any member can answer
  * from its own data. Unlike in etcd, a transaction that has only comparisons is linearizable,
  * because nothing in such a request says that stale data are acceptable.
  */
@@ -80,8 +80,8 @@ function isSerializable({ request }: RequestOp): boolean {
 }
 
 /**
- * Evaluates all conditions, including nested ones, with the state at revision `at`, which is the
- * one before the transaction.
+ * Evaluates all conditions, including nested ones, against the state at revision `at`. That is the
+ * last revision before the transaction.
  */
 function* selectBranch(
   mvcc: Mvcc,
@@ -108,9 +108,9 @@ function* selectBranch(
 }
 
 /**
- * Checks the operations before any of them is executed, in etcd's order, because the first failed
- * check determines the error. As in etcd, a negative revision does not mean the current revision
- * here, but is compared with the compact revision.
+ * Checks the operations before any of them is executed. The checks run in the same order as in
+ * etcd, because the first failed check determines the error. As in etcd, a negative revision is not
+ * treated as the current revision here. It is compared with the compact revision like any other.
  */
 function checkOperations(mvcc: Mvcc, branch: Branch, start: Revisions): void {
   for (const operation of branch.operations) {
@@ -166,9 +166,9 @@ function* executeOperation(
 }
 
 /**
- * Starts a read-only transaction that is read in steps, like a large range. All conditions and
- * ranges read the same revision. The steps throw KvError KV_COMPACTED, KV_FUTURE_REVISION,
- * KV_REPLY_TOO_LARGE, KV_TXN_TOO_COSTLY.
+ * Starts a read-only transaction that runs in steps, as a large range request does. All conditions
+ * and ranges read the same revision. A step can throw a KvError with the code KV_COMPACTED,
+ * KV_FUTURE_REVISION, KV_REPLY_TOO_LARGE or KV_TXN_TOO_COSTLY.
  *
  * @throws KvError KV_TXN_TOO_COSTLY
  */
@@ -218,8 +218,8 @@ function* readOnlyTxn(
  * Puts one key at the next revision.
  *
  * @returns PutResponse without its header
- * @throws KvError KV_KEY_NOT_FOUND for ignore_value or ignore_lease when the key does not exist. In
- *   that case nothing has changed
+ * @throws KvError KV_KEY_NOT_FOUND if ignore_value or ignore_lease is set and the key does not
+ *   exist. In that case nothing has changed
  */
 export function put(mvcc: Mvcc, request: PutRequest, budget: StepBudget): Buffer {
   const keepsAny = request.ignoreValue || request.ignoreLease;
@@ -245,7 +245,8 @@ export function put(mvcc: Mvcc, request: PutRequest, budget: StepBudget): Buffer
 /**
  * Deletes all keys of a range, in key order, at the next revision.
  *
- * @param limit is reduced by the size of the response
+ * @param limit tracks how many more bytes the response may contain. Each previous key-value pair
+ *   that is returned counts against this limit
  * @returns DeleteRangeResponse without its header
  * @throws KvError KV_REPLY_TOO_LARGE. Some keys may already have been deleted, so the caller must
  *   roll back

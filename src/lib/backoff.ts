@@ -10,8 +10,10 @@ export interface Backoff {
 }
 
 /**
+ * Returns the delay before the next retry.
+ *
  * @param retries the number of retries since the last success
- * @param random adds jitter, which shortens the delay by up to half
+ * @param random if given, the delay is shortened by a random amount, by at most half
  */
 export function backoffMs({ firstMs, maxMs }: Backoff, retries: number, random?: Random): number {
   const ms = Math.min(firstMs * 2 ** retries, maxMs);

@@ -1,9 +1,10 @@
 const BLOCK_BYTES = 64 * 1024;
 
 /**
- * Allocates buffers that outlive their request and are released roughly in the order of their
- * creation. If they came from Node's shared pool, each would keep a whole block of that pool in
- * memory, including the parts that unrelated requests and responses have used.
+ * Allocates buffers that stay in use after their request has finished, and that are released
+ * roughly in the order of their creation. If such a buffer came from Node's shared pool, it would
+ * keep a whole block of that pool in memory, including the parts that unrelated requests and
+ * responses have used.
  */
 export class BufferPool {
   #block = Buffer.alloc(0);

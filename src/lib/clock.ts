@@ -7,8 +7,8 @@ export interface Clock {
   /** Milliseconds since a fixed moment, with fractions. Never decreases. */
   now(): number;
   /**
-   * Resolves after at least `ms` milliseconds. After `signal` is aborted, it may resolve at once or
-   * never.
+   * Resolves after at least `ms` milliseconds. If `signal` is aborted, the promise may resolve
+   * immediately, or it may never resolve.
    */
   sleep(ms: number, signal?: AbortSignal): Promise<void>;
   /** Runs `task` once, after everything that is already due in this turn of the event loop. */
@@ -60,16 +60,16 @@ export class SystemClock implements Clock {
 /** Interval between the ticks of TickClock. */
 export const TICK_MS = 100;
 
-/** Rounds a time of `performance.now()`, in ms, to a multiple of TICK_MS. */
+/** Rounds a timestamp from `performance.now()`, in ms, to the nearest multiple of TICK_MS. */
 export function nearestTick(time: number): number {
   return Math.round(time / TICK_MS) * TICK_MS;
 }
 
 /**
  * A monotonic clock for the polling loops of a member. It rounds the end of each sleep to a
- * multiple of TICK_MS, so that the loops wake up together: an idle process wakes up ten times a
- * second, not once per loop. A sleep may be up to half a tick shorter or longer than requested.
- * Sleeps shorter than a tick, and those that can be aborted, are exact.
+ * multiple of TICK_MS, so that the loops wake up together. An idle process therefore wakes up ten
+ * times a second, however many loops it has. A sleep may be up to half a tick shorter or longer
+ * than requested. A sleep is not rounded if it is shorter than a tick or has an abort signal.
  */
 export class TickClock extends SystemClock {
   readonly #sleepers = new Map<number, (() => void)[]>();
@@ -97,8 +97,8 @@ export class TickClock extends SystemClock {
 /** Whether the monotonic clock stops while the machine is suspended. It does so only on Linux. */
 const STANDS_STILL = process.platform === 'linux';
 /**
- * now() reads the uptime only when the wall clock has drifted this far from the monotonic clock,
- * because reading the uptime takes microseconds.
+ * BootClock.now() reads the system's uptime only when the wall clock has drifted this far from the
+ * monotonic clock, because reading the uptime is slow: it takes microseconds.
  */
 const DRIFT_MS = 50;
 

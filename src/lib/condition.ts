@@ -10,7 +10,10 @@ export class Condition {
     return new Promise((resolve) => this.#waiters.add(resolve));
   }
 
-  /** Resolves when `isDone` holds after a notification, the timeout expires, or a signal fires. */
+  /**
+   * Resolves as soon as `isDone` returns true, the timeout expires, or one of the signals is
+   * aborted. `isDone` is called at the start and after each notification.
+   */
   async waitUntil(
     isDone: () => boolean,
     clock: Clock,

@@ -2,16 +2,16 @@ import type { Clock } from './clock.js';
 import { SeededMap } from './seeded-map.js';
 
 /**
- * The longest sleep. Sleeps do not count time during which the machine is suspended, so deadlines
- * are checked at least this often.
+ * Deadlines are checked at least this often. A single long sleep could end too late, because a
+ * sleep does not count the time during which the machine is suspended.
  */
 const LONGEST_SLEEP_MS = 1_000;
 
 /** An operation that ends at its deadline unless it completes earlier. */
 export interface Bounded {
   /**
-   * A time on the clock that Deadlines uses, or Infinity for no deadline. The deadline may be
-   * extended.
+   * The deadline, measured on the clock that was passed to the `Deadlines` constructor, or Infinity
+   * if there is no deadline. It may be extended while the operation is pending.
    */
   readonly deadline: number;
   onDeadline(): void;
@@ -47,15 +47,16 @@ export class Deadlines<T extends Bounded = Bounded> {
   }
 
   #endSleep(): void {
-    // Pass a reason on this hot path, because otherwise abort() creates an error with a stack
-    // trace.
+    // Pass null as the abort reason. Without a reason, abort() creates an error with a stack trace,
+    // which is too slow for this hot path.
     this.#sleeping?.abort(null);
     this.#sleeping = null;
   }
 
   /**
    * Stops the timer when nothing is pending, because the timer would keep an otherwise finished
-   * program alive. This runs in the next turn, so that consecutive calls share one timer.
+   * program alive. This check is deferred to the next turn of the event loop, so that operations
+   * that follow each other directly can share one timer.
    */
   #stopTimerIfIdle(): void {
     this.#isIdleCheckDue = false;

@@ -1,8 +1,14 @@
 import { channel, tracingChannel } from 'node:diagnostics_channel';
 
-/* The channels of `node:diagnostics_channel`. Without subscribers, no message is created. */
+/*
+ * The channels that raftkv publishes through `node:diagnostics_channel`. No message is created for
+ * a channel that has no subscribers.
+ */
 
-/** The context of the tracing channel `raftkv:call`: one request, with all its attempts. */
+/**
+ * The context object of the tracing channel `raftkv:call`. One object covers a request and all its
+ * retries.
+ */
 export interface CallMessage {
   /** The path of the gRPC method, such as `/etcdserverpb.KV/Put`. */
   readonly method: string;
@@ -17,11 +23,11 @@ export interface CallMessage {
 /** The message of the channels `raftkv:lock:acquired` and `raftkv:lock:ended`. */
 export interface LockMessage {
   /**
-   * What was acquired: a lock, a `term` of leadership acquired with `lead`, or a `claim` made by
-   * `once` or by a job.
+   * What was acquired. `lock` is a lock, `term` is a term of leadership that was acquired with
+   * `lead()`, and `claim` is a claim that was made by `once()` or by a job.
    */
   readonly kind: 'lock' | 'term' | 'claim';
-  /** The name, with the prefix of the namespace. */
+  /** The name of what was acquired, including the namespace's prefix. */
   readonly name: string;
   /** The fencing token. */
   readonly token: number;
@@ -39,7 +45,7 @@ export interface LeaseMessage {
   readonly error: Error;
 }
 
-/** A channel for one type of message. Call `publish` only if it `hasSubscribers`. */
+/** A channel for one type of message. Call `publish` only if `hasSubscribers` is true. */
 interface Channel<Message> {
   readonly hasSubscribers: boolean;
   publish(message: Message): void;

@@ -1,6 +1,6 @@
 /**
- * Base class of all errors of raftkv. `code` is stable and for programs; `message` is for people
- * and may change.
+ * The base class of all raftkv errors. Programs should check `code`, which is stable. `message` is
+ * meant for people to read, and may change.
  */
 export abstract class RaftkvError extends Error {
   /** What has happened. docs/reference/errors.md lists all codes. */
@@ -18,8 +18,9 @@ export function asError(thrown: unknown): Error {
 }
 
 /**
- * Adds the async callers of the current function to the stack of an error that arose elsewhere,
- * such as in a connection.
+ * Extends the stack trace of an error with the async functions that are waiting for the current
+ * call. This is useful if the error was created elsewhere, such as in the code that handles a
+ * connection.
  */
 export function withCaller(thrown: unknown): unknown {
   if (!(thrown instanceof RaftkvError)) return thrown;

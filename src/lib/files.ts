@@ -55,8 +55,9 @@ export async function renameFile(from: string, to: string): Promise<void> {
 export const PARTIAL = '.part';
 
 /**
- * Replaces the file at `path` atomically and durably. `write` fills a temporary file beside it,
- * which only the owner can read. If anything fails, the temporary file is removed.
+ * Replaces the file at `path` atomically and durably. The `write` callback fills a temporary file
+ * in the same directory. Only the file's owner can read it. If anything fails, the temporary file
+ * is removed.
  */
 export async function replaceFile(
   path: string,
@@ -99,13 +100,14 @@ export function makeDirectory(path: string): void {
   }
 }
 
-/** Returns the directories among `path` and its parents that do not exist. */
+/** Checks `path` and each of its parent directories, and returns those that do not exist. */
 export function missingDirectories(path: string): string[] {
   return withParents(path).filter((directory) => !existsSync(directory));
 }
 
 /**
- * Returns `path` and its parents. Even the root might not exist, for example a drive on Windows.
+ * Returns `path` and all its parent directories. The root is included, because even a root can be
+ * missing, such as a drive on Windows.
  */
 export function withParents(path: string): string[] {
   const parent = dirname(path);
@@ -128,9 +130,9 @@ export function describeFileError(failure: NodeJS.ErrnoException): string {
 }
 
 /**
- * Reads a file that ships with the package, such as a file of the web console. The path is relative
- * to the root of the package, which is two directories above this module in every build, whether
- * the module is in src/lib or bundled into dist/program.
+ * Reads a file that ships with the package, such as a file of the web console. `path` is relative
+ * to the root of the package. In every build, that root is two directories above this module, which
+ * is either in src/lib or bundled into dist/program.
  */
 export function readPackageFile(path: string): Buffer {
   // Avoid `new URL`, because webpack would try to bundle every file that the path could name.

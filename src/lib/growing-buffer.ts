@@ -1,9 +1,9 @@
 const FIRST_BYTES = 1024;
 
 /**
- * Collects bytes that arrive in pieces, in one buffer. A list of pieces could need a hundred times
- * the memory of its content: each Buffer object takes about 100 bytes, and a client may send a
- * single byte at a time.
+ * A single buffer that collects bytes as they arrive in pieces. Keeping the pieces in a list could
+ * take a hundred times as much memory as the bytes themselves, because each Buffer object takes
+ * about 100 bytes, and a client may send a single byte at a time.
  */
 export class GrowingBuffer {
   #bytes: Buffer | null = null;

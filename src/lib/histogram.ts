@@ -1,8 +1,11 @@
-/** A histogram with plain numbers: cheap to update, and independent of the metrics library. */
+/**
+ * A histogram that stores its counts as plain numbers. It is cheap to update and does not depend on
+ * the metrics library.
+ */
 export class Histogram {
   /**
-   * Observations per bucket. Bucket i ends at bounds[i], inclusive; the last one has no upper
-   * bound.
+   * The number of observations in each bucket. Bucket i holds values up to and including bounds[i].
+   * The last bucket has no upper bound.
    */
   readonly counts: number[];
   count = 0;

@@ -7,8 +7,9 @@ import type { SecureContext } from 'node:tls';
 import { lookupUntil } from './names.js';
 
 /**
- * The same options as Node's global agents have. The global agents are not used, because
- * `NODE_USE_ENV_PROXY` sends all their requests through a proxy, even requests for credentials.
+ * These options are the same as those of Node's global agents. We do not use the global agents,
+ * because with `NODE_USE_ENV_PROXY` they send all requests through a proxy, even requests for
+ * credentials.
  */
 const AGENT_OPTIONS = { keepAlive: true, timeout: 5_000 };
 const PLAIN = { request: plainRequest, agent: new PlainAgent(AGENT_OPTIONS) };
@@ -34,7 +35,8 @@ export interface HttpRequest {
 
 /**
  * Sends an HTTP request without following redirects. The caller must read the response. Use this
- * function instead of `fetch`, which resolves names in the thread pool.
+ * function instead of `fetch`, because `fetch` occupies a thread of Node's thread pool for each DNS
+ * lookup.
  *
  * @throws an error whose `cause` is the network error
  */
@@ -64,8 +66,8 @@ function begin(url: URL, options: RequestOptions & { readonly socket?: Duplex })
 function ignore(): void {}
 
 /**
- * Begins a request through a proxy. The proxy forwards a plaintext request, and opens a tunnel for
- * TLS (RFC 9110, 9.3.6).
+ * Begins a request through a proxy. For an http URL, the proxy forwards the request. For an https
+ * URL, the proxy opens a tunnel for the TLS connection (RFC 9110, 9.3.6).
  */
 async function beginThrough(proxy: URL, url: URL, options: Omit<HttpRequest, 'body' | 'proxy'>) {
   const login = Buffer.from(decodeURIComponent(`${proxy.username}:${proxy.password}`));

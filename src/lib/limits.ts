@@ -1,40 +1,54 @@
 /*
- * Limits that depend on each other across folders. A limit that concerns only one folder is defined
- * where it is used. test/config/limits.test.ts compares these limits with the deployments in
- * config/.
+ * This file defines limits that depend on each other but are used in different source folders. A
+ * limit that concerns only one folder is defined where it is used. test/config/limits.test.ts
+ * compares the limits in this file with the deployments in config/.
  */
 
 /** How long a stopping member tries to hand over its vote. */
 export const MAX_HAND_OVER_MS = 15_000;
-/** How long a stopping member waits for the bucket to discard an incomplete backup. */
+/** How long a stopping member waits for the object store to discard an incomplete backup upload. */
 export const DISCARD_UPLOAD_MS = 2_000;
 /** How long a stopping member waits for the collector to receive the last traces. */
 export const FLUSH_TRACES_MS = 1_000;
-/** How long after --shutdown-grace the daemon gives up on a graceful shutdown and exits. */
+/**
+ * The extra time that the daemon has to stop, in addition to --shutdown-grace. When both have
+ * passed, it gives up on a graceful shutdown and exits.
+ */
 export const STOP_MARGIN_MS = MAX_HAND_OVER_MS + DISCARD_UPLOAD_MS + FLUSH_TRACES_MS;
 
-/** How long `startNode` waits for a process that hosts the member but does not answer. */
+/**
+ * How long `startNode` waits for an answer if another process hosts the member and is unresponsive.
+ */
 export const MAX_UNREACHABLE_MS = 15_000;
-/** How long an embedded member that is about to stop keeps serving nodes that are also closing. */
+/**
+ * Before an embedded member stops, it waits up to this long for the nodes that use it and are in
+ * the middle of closing. It keeps serving their requests during the wait.
+ */
 export const CLOSING_WAIT_MS = 5_000;
 /**
- * How long a stopping embedded member waits for calls in flight, after CLOSING_WAIT_MS. Meanwhile,
- * new calls wait for the next process that hosts the member.
+ * How long a stopping embedded member waits for calls in flight to finish. This wait begins after
+ * the wait for closing nodes (see CLOSING_WAIT_MS). New calls are held back until the next process
+ * takes over the member.
  */
 export const DRAIN_WAIT_MS = 1_000;
 const THREAD_EXIT_MS = 1_000;
-/** How long after shutdownGraceMs the `close` method of an embedded node gives up. */
+/**
+ * The extra time that an embedded node has to close, in addition to shutdownGraceMs. When both have
+ * passed, its `close` method gives up.
+ */
 export const CLOSE_MARGIN_MS = CLOSING_WAIT_MS + DRAIN_WAIT_MS + STOP_MARGIN_MS + THREAD_EXIT_MS;
 
-/** The timeout for the function with which an application discovers the replicas. */
+/**
+ * The timeout for a call to the function that the application provides to discover its replicas.
+ */
 export const DISCOVERY_TIMEOUT_MS = 10_000;
 
 /** Disk space to keep free for the log and for compactions. See member/space/disk-space.ts. */
 export const MIN_FREE_BYTES = 128 * 1024 * 1024;
 /**
- * A member stops when its free disk space falls below this fraction of the space that it tries to
- * keep free, unless the cluster needs the member for a majority. The remaining space is still
- * enough for most LevelDB compactions.
+ * A member tries to keep a reserve of free disk space. If less than this fraction of the reserve is
+ * left, the member stops, unless the cluster needs it for a majority. The space that is left at
+ * that point is still enough for most LevelDB compactions.
  */
 export const STOP_PART = 0.5;
 /**
@@ -43,7 +57,7 @@ export const STOP_PART = 0.5;
  */
 export const MIN_FREE_BYTES_TO_START = STOP_PART * MIN_FREE_BYTES;
 
-/** The highest value of --max-request-bytes. */
+/** The highest value that --max-request-bytes accepts. */
 export const MOST_REQUEST_BYTES = 60 * 1024 * 1024;
 /**
  * The size limit for a message between members. It leaves room for a batch of entries that ends
@@ -53,8 +67,8 @@ export const MOST_REQUEST_BYTES = 60 * 1024 * 1024;
 export const MAX_MESSAGE_BYTES = MOST_REQUEST_BYTES + 4 * 1024 * 1024;
 
 /**
- * The maximum number of reads and membership changes that may wait for a leader, regardless of who
- * sent them.
+ * The maximum number of reads that may wait for a leader, counted across all callers. The same
+ * limit applies separately to membership changes.
  */
 export const MAX_WAITING_REQUESTS = 50_000;
 
@@ -62,13 +76,14 @@ export const MAX_WAITING_REQUESTS = 50_000;
 export const MAX_PASSWORD_BYTES = 72;
 
 /**
- * The size of the value cache. In a small container, src/config/heap.ts scales down this limit and
- * the next one.
+ * The size of the value cache. In a container with little memory, src/config/heap.ts scales down
+ * both this limit and MAX_UNFLUSHED_BYTES.
  */
 export const CACHE_BYTES = 64 * 1024 * 1024;
 /**
- * If a member has more than this many bytes of unflushed changes, it waits for the flush. The limit
- * keeps LevelDB batches small: whenever a batch doubles in size, it is copied in one turn of the
- * event loop, which can take 1 ms per MiB.
+ * When a member's unflushed changes reach this many bytes, it waits for a flush before it applies
+ * more entries. The limit keeps LevelDB batches small. Large batches are a problem because a
+ * growing batch is copied each time its size doubles. The copy blocks the event loop and can take 1
+ * ms per MiB.
  */
 export const MAX_UNFLUSHED_BYTES = 16 * 1024 * 1024;

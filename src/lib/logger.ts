@@ -14,7 +14,7 @@ export interface Logger {
   warn(fields: object, message: string): void;
   /** A failure that needs attention. */
   error(fields: object, message: string): void;
-  /** A failure after which the member stops. Must not end the process. */
+  /** Logs a failure after which the member stops. This method must not end the process. */
   fatal(fields: object, message: string): void;
   /** Returns a logger that adds these fields to each line. */
   child(bindings: Record<string, unknown>): Logger;
@@ -47,8 +47,8 @@ export const LOGGER = rule('console, a pino logger, or an object like one of the
 );
 
 /**
- * Converts the value of a `logger` option. A value that has all methods of Logger is treated as a
- * pino logger.
+ * Converts the value of a `logger` option to a Logger. A value that has all methods of Logger is
+ * treated as a pino logger, and any other value as a ConsoleLogger.
  */
 export function toLogger(given: Logger | ConsoleLogger): Logger {
   const isLikePino = hasMethods(given, Object.keys(silentLogger));
@@ -68,7 +68,10 @@ function wrapConsole(output: ConsoleLogger, bindings: object): Logger {
   };
 }
 
-/** Discards everything. For embedded members without a logger, and for tests. */
+/**
+ * A logger that discards everything. Tests use it, and so do embedded members that were not given a
+ * logger.
+ */
 export const silentLogger: Logger = {
   debug() {},
   info() {},
@@ -84,8 +87,8 @@ export const silentLogger: Logger = {
  */
 export const QUIET_MS = 10_000;
 /**
- * The maximum number of kinds of log lines that have their own rate limit. Clients can cause any
- * number of kinds, so all further kinds share one rate limit.
+ * At most this many kinds of log lines get a rate limit of their own. All further kinds share one
+ * rate limit, because clients can cause an unlimited number of different kinds.
  */
 const MAX_KINDS = 100;
 
@@ -97,8 +100,9 @@ interface LoggedKind {
 }
 
 /**
- * Limits repeated warnings and errors: writes the first line of a kind at once, then one every
- * `quietMs` with the number of suppressed lines.
+ * Limits the rate of repeated warnings and errors. The first line of each kind is written at once.
+ * After that, at most one line of that kind is written every `quietMs`, and it reports how many
+ * lines were suppressed in between.
  */
 export class LimitedLog {
   /** The kinds that have their own rate limit, with the least recently written one first. */
@@ -114,8 +118,8 @@ export class LimitedLog {
   /**
    * Logs a warning. Each `kind` has its own rate limit.
    *
-   * @param fields the fields, or a function if they are expensive to compute. The function is
-   *   called only when a line is written
+   * @param fields the fields of the log line. If they are expensive to compute, pass a function
+   *   that returns them. The function is called only when a line is written
    */
   warn(kind: string, fields: Fields, message: string): void {
     this.#write('warn', kind, fields, message);
@@ -155,7 +159,7 @@ export class LimitedLog {
 /** The maximum number of characters of client-supplied text in a log line. */
 const MAX_CHARACTERS = 256;
 
-/** Shortens a long text for the log to its beginning and its total length. */
+/** If a text is too long for the log, returns only its beginning, followed by its total length. */
 export function shortText(text: string): string {
   return text.length <= MAX_CHARACTERS
     ? text

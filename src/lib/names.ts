@@ -18,7 +18,7 @@ import { onAbort } from './on-abort.js';
  * retried on its own would discard late answers to its earlier attempts.
  */
 const QUERY_OPTIONS = { timeout: 5_000, tries: 1 };
-/** How long a server may be silent before the next one is asked too. */
+/** How long to wait for the answer of a name server before also asking the next server. */
 const NEXT_SERVER_MS = 500;
 /**
  * How long to wait for IPv6 addresses after the IPv4 answer has arrived. Some servers never send
@@ -31,12 +31,15 @@ const IPV6_GRACE_MS = 250;
  * name servers only once.
  */
 const RESOLVER_LIFE_MS = 10_000;
-/** The error codes of a denial, which is an answer from DNS that there is no such record. */
+/**
+ * The error codes with which DNS says that there is no such record. This file calls such an answer
+ * a denial.
+ */
 const DENIALS: readonly unknown[] = ['ENOTFOUND', 'ENODATA', 'EBADNAME'];
 /** Matches the names that always mean this machine (RFC 6761, 6.3). */
 const LOCALHOST = /(^|\.)localhost\.?$/;
 
-/** A lookup in progress, which all callers for its name share. */
+/** A lookup in progress. It is shared by all callers that ask for the same name. */
 interface Lookup {
   readonly result: Promise<unknown>;
   readonly cancel: AbortController;
@@ -45,7 +48,7 @@ interface Lookup {
 
 interface PooledResolver {
   readonly resolver: dns.Resolver;
-  /** The name servers of the system, in their order. */
+  /** The name servers of the system, in the order in which they are configured. */
   readonly servers: readonly string[];
   /**
    * Whether this resolver is reserved for link-local servers. Such a resolver always keeps the
@@ -64,7 +67,8 @@ let idleResolvers: PooledResolver[] = [];
 /**
  * Resolves a host to at least one address. IPv4 addresses come first.
  *
- * @param signal ends the wait. The lookup itself is cancelled when no caller is waiting for it
+ * @param signal makes this caller stop waiting. The lookup itself is cancelled only when no caller
+ *   is waiting for it any more
  * @throws an error with the code ENOTFOUND if the host has no address, or EAI_AGAIN if DNS fails
  */
 export async function resolveHost(host: string, signal?: AbortSignal): Promise<string[]> {
@@ -122,7 +126,7 @@ export function lookupUntil(signal?: AbortSignal): LookupFunction {
   };
 }
 
-/** Waits for the lookup with this key, and starts it unless it is in progress. */
+/** Waits for the lookup with this key. If no such lookup is in progress, starts one first. */
 async function shared<T>(
   key: string,
   signal: AbortSignal | undefined,
@@ -140,8 +144,8 @@ async function shared<T>(
     lookups.set(key, lookup);
   }
   const { result, cancel } = lookup;
-  // A cancelled lookup stays in `lookups` until it has ended, so this caller may have joined one.
-  // If that lookup fails, the caller starts a new one.
+  // A cancelled lookup stays in `lookups` until it has ended, so this caller may have joined a
+  // lookup that was already cancelled. If such a lookup fails, the caller starts a new one.
   const wasCancelled = cancel.signal.aborted;
   let removeListener: (() => void) | undefined;
   lookup.callers++;
@@ -185,9 +189,10 @@ async function findHost(name: string, cancel: AbortSignal): Promise<string[]> {
     if (addresses.length > 0) return addresses;
     cancel.throwIfAborted();
   }
-  // In two cases the system resolver may succeed where the DNS query failed. Deno rejects a name
-  // that contains an underscore, with the code UNKNOWN. And ENODATA may be a referral from a
-  // non-recursive server, which only the system resolver can distinguish from a denial.
+  // Two error codes mean that the system resolver may succeed where the DNS query failed. UNKNOWN
+  // is the code with which Deno rejects a name that contains an underscore. ENODATA may mean that a
+  // non-recursive server has referred the query to another server, and only the system resolver can
+  // distinguish such a referral from a denial.
   const mayKnowMore = failures.has('UNKNOWN') || failures.has('ENODATA') || hasOtherSources();
   // After a timeout, skip the system resolver, because it would wait for the same silent server.
   if (mayKnowMore && !failures.has('ETIMEOUT')) return askSystem(name);
@@ -198,9 +203,10 @@ async function findHost(name: string, cancel: AbortSignal): Promise<string[]> {
 }
 
 /**
- * Asks the name servers in order, with the `timeout` and `attempts` of resolv.conf(5). In the first
- * round, each server gets only NEXT_SERVER_MS before the next one is asked too. That round ends
- * with an extra query to the first server, in case the first query was lost.
+ * Asks the name servers in order, using the `timeout` and `attempts` options of resolv.conf(5). In
+ * the first round, each server has only NEXT_SERVER_MS to answer before the next server is also
+ * asked. At the end of that round, the first server is asked again, in case the original query to
+ * it was lost.
  */
 function askDns<T>(query: Query<T>, cancel: AbortSignal): Promise<T[]> {
   const settings = readLines('/etc/resolv.conf') ?? [];
@@ -216,9 +222,9 @@ function askDns<T>(query: Query<T>, cancel: AbortSignal): Promise<T[]> {
     const isAnswered = own.then(() => true, isDenial);
     const waitMs = turn < servers.length ? NEXT_SERVER_MS : timeoutMs;
     if (await Promise.race([isAnswered, sleep(waitMs, false, { ref: false })])) return own;
-    // Accept records from a later server at once. Accept a denial from a later server only after
-    // the current server has failed, because the slow current server may be the only one that knows
-    // the name.
+    // If a later server returns records, accept them at once. If it returns a denial, accept the
+    // denial only after the current server has failed. The current server is slow, but it may be
+    // the only one that knows the name.
     const later = askFrom(turn + 1);
     const inOrder = async () => ((await isAnswered) ? own : later);
     return Promise.race([inOrder(), later.catch(inOrder)]);
@@ -238,8 +244,8 @@ async function askServer<T>(
   cancel: AbortSignal,
 ): Promise<T[]> {
   cancel.throwIfAborted();
-  // For a link-local server, use a resolver that keeps the system's server list, because
-  // `setServers` cannot express the interface that such an address needs.
+  // For a link-local server, use a resolver that keeps the system's server list. A link-local
+  // address needs a network interface, and `setServers` has no way to specify one.
   const pooled = takeResolver(server.startsWith('fe80:'));
   const { resolver } = pooled;
   if (!pooled.keepsServers) {
@@ -300,8 +306,9 @@ type Line = readonly string[];
  * completely.
  */
 function readLines(path: string, text = ''): Line[] | null {
-  // Return null on other systems, so that the system resolver is used. macOS and Windows choose the
-  // DNS server depending on the name, by rules that cannot be read from these files.
+  // On systems other than Linux, return null so that the system resolver is used. macOS and Windows
+  // choose the DNS server depending on the name, and their rules cannot be read from files such as
+  // /etc/resolv.conf.
   if (process.platform !== 'linux') return null;
   try {
     const lines = readFileSync(path, 'utf8').toLowerCase().split('\n');
@@ -313,7 +320,7 @@ function readLines(path: string, text = ''): Line[] | null {
   }
 }
 
-/** See hosts(5). */
+/** Returns the addresses that /etc/hosts lists for `name`. See hosts(5). */
 function listedAddresses(name: string): string[] {
   const plainName = name.replace(/\.$/, '');
   const hosts = readLines('/etc/hosts', plainName) ?? [];
@@ -323,7 +330,7 @@ function listedAddresses(name: string): string[] {
   );
 }
 
-/** The full names to try, in their order. See resolv.conf(5). */
+/** Returns the fully qualified names to try for `name`, in order. See resolv.conf(5). */
 function searchList(name: string, settings: readonly Line[]): string[] {
   if (name.endsWith('.')) return [name];
   const search = settings.findLast(([key]) => key === 'search' || key === 'domain');
@@ -335,13 +342,16 @@ function searchList(name: string, settings: readonly Line[]): string[] {
   return names.map((one) => one.replace(/\.?$/, '.'));
 }
 
-/** The value in a line such as `options ndots:5`. */
+/** Returns the value of the option `name` from a line such as `options ndots:5`. */
 function numericOption(settings: readonly Line[], name: string, byDefault: number): number {
   const options = settings.filter(([key]) => key === 'options').flat();
   return Number(options.findLast((one) => one.startsWith(`${name}:`))?.split(':')[1] ?? byDefault);
 }
 
-/** Whether the system also knows names from other sources, such as multicast DNS or LDAP. */
+/**
+ * Whether the system resolver uses sources other than /etc/hosts and ordinary DNS, such as
+ * multicast DNS or LDAP.
+ */
 function hasOtherSources(): boolean {
   const [, ...sources] = readLines('/etc/nsswitch.conf')?.find(([key]) => key === 'hosts:') ?? [];
   return sources.some((source) => !/^(files|dns|.*[[=\]].*)$/.test(source));

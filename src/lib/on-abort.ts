@@ -1,13 +1,13 @@
 /**
- * The callbacks that wait for each signal. All callbacks of a signal share one event listener,
- * because Node warns if a signal has more than ten listeners, and an application may use one signal
- * for everything.
+ * Maps each signal to the callbacks that wait for it. All callbacks of a signal share one event
+ * listener, because Node warns if a signal has more than ten listeners, and an application may use
+ * one signal for everything.
  */
 const waiting = new WeakMap<AbortSignal, Set<() => void>>();
 
 /**
- * Calls `listener` when `signal` is aborted, at once if it already is. Returns a function that
- * removes the listener.
+ * Calls `listener` when `signal` is aborted. If the signal is already aborted, the call happens at
+ * once. Returns a function that removes the listener.
  */
 export function onAbort(signal: AbortSignal, listener: () => void): () => void {
   if (signal.aborted) {
@@ -21,8 +21,8 @@ export function onAbort(signal: AbortSignal, listener: () => void): () => void {
   const own = () => listener();
   listeners.add(own);
   return () => {
-    // Remove the event listener with the last callback, because a signal from AbortSignal.any()
-    // stays in memory as long as it has a listener.
+    // When the last callback is removed, remove the event listener too, because a signal from
+    // AbortSignal.any() stays in memory as long as it has a listener.
     if (listeners.delete(own) && listeners.size === 0) {
       signal.removeEventListener('abort', callListeners);
     }
@@ -33,7 +33,7 @@ function callListeners(this: AbortSignal): void {
   for (const listener of [...waiting.get(this)!]) listener();
 }
 
-/** Like `onAbort`, for each of the signals that are given. */
+/** Like `onAbort`, but for several signals. Entries that are undefined are skipped. */
 export function onAnyAbort(
   signals: readonly (AbortSignal | undefined)[],
   listener: (signal: AbortSignal) => void,

@@ -1,7 +1,7 @@
 /*
  * Validates the arguments of the public API at run time. The compiler does not check JavaScript
- * callers, and does not report unknown properties if the options are passed in a variable. Silently
- * ignoring such an option can do harm.
+ * callers, and it does not report unknown options if the options object is passed in a variable.
+ * Silently ignoring an unknown option can do harm.
  */
 import { isDate, isUint8Array } from 'node:util/types';
 
@@ -10,7 +10,10 @@ export interface Rule {
   /** The end of the error message, after "must be". */
   readonly expected: string;
   readonly accepts: (value: unknown) => boolean;
-  /** Whether an explicit `undefined` is rejected. Otherwise `undefined` selects the default. */
+  /**
+   * If true, an option that is explicitly set to `undefined` is rejected. Otherwise, such an option
+   * gets its default value.
+   */
   readonly rejectsUndefined?: boolean;
 }
 
@@ -21,7 +24,7 @@ export function rule(expected: string, accepts: (value: unknown) => boolean): Ru
   return { expected, accepts };
 }
 
-/** The usual rules. */
+/** Commonly used validation rules. */
 export const is = {
   anything: rule('anything', () => true),
   boolean: rule('true or false', (value) => typeof value === 'boolean'),
@@ -30,7 +33,7 @@ export const is = {
   array: rule('an array', Array.isArray),
   object: rule('an object', isObject),
   bytes: rule('a string or a Uint8Array', isBytes),
-  // Avoids `instanceof`, because test environments have their own AbortSignal class.
+  // This check avoids `instanceof`, because test environments have their own AbortSignal class.
   signal: rule('an AbortSignal', (value) => isObject(value) && 'aborted' in value),
   number: rule('a number', (value) => typeof value === 'number' && !Number.isNaN(value)),
   positive: rule('a finite number above 0', (value) => Number.isFinite(value) && Number(value) > 0),
@@ -49,23 +52,23 @@ export function isObject(value: unknown): value is object {
   return typeof value === 'object' && value !== null && !Array.isArray(value);
 }
 
-/** Avoids `instanceof`, because test environments have their own Uint8Array. */
+/** This check avoids `instanceof`, because test environments have their own Uint8Array class. */
 export function isBytes(value: unknown): value is string | Uint8Array {
   return typeof value === 'string' || isUint8Array(value);
 }
 
 /**
  * Describes what is wrong with a value, for an error message. Returns null if the value is valid.
- * @param what for example `the key of put`
+ * @param what the name of the value in the message, for example "the key of put"
  */
 export function problemWith(what: string, value: unknown, { accepts, expected }: Rule) {
   return accepts(value) ? null : `${what} must be ${expected}, not ${describe(value)}`;
 }
 
 /**
- * Describes what is wrong with the options of `owner`, for an error message. Returns null if they
- * are valid.
- * @param options may be `undefined`
+ * Describes what is wrong with the options that were passed to `owner`, for an error message.
+ * Returns null if they are valid.
+ * @param options the options object, or `undefined` if none was passed
  */
 function problemWithOptions(
   owner: string,
@@ -88,8 +91,8 @@ function problemWithOptions(
 }
 
 /**
- * Returns a function that checks the options of `owner`, and throws the error that `createError`
- * creates.
+ * Returns a function that checks the options passed to `owner`. If they are invalid, that function
+ * throws an error created by `createError`.
  */
 export function optionsCheck(createError: (problem: string) => Error) {
   return (owner: string, options: unknown, rules: Readonly<Record<string, Rule>>): void => {
@@ -98,7 +101,7 @@ export function optionsCheck(createError: (problem: string) => Error) {
   };
 }
 
-/** Longer strings are not shown, because they may contain data or secrets. */
+/** Error messages do not show strings longer than this, which may contain data or secrets. */
 const MAX_SHOWN_LENGTH = 12;
 
 function describe(value: unknown): string {

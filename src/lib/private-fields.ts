@@ -1,15 +1,17 @@
 /*
- * Code that relies on undocumented internals of Node.js and other packages. Each use has a test
- * in test/lib/private-fields.test.ts, which runs with every supported version of Node.js.
- * package.json pins exact versions of the packages. The following uses have to live elsewhere:
+ * This file collects code that relies on undocumented internals of Node.js and of packages. Each
+ * use of an internal has a test in test/lib/private-fields.test.ts, which runs with every supported
+ * version of Node.js. package.json pins exact versions of the packages. The following uses cannot
+ * be moved into this file:
  *
- * - tls/channel-credentials.ts implements `_createSecureConnector` and its siblings for grpc-js.
- * - client/grpc-channel.ts reads the reason of a failed connection from a grpc-js message.
- * - client/grpc-resolver.ts implements the experimental interface of grpc-js for resolvers.
- * - tls/listeners.ts expects that TLS reads the bytes which were put back into a socket.
- * - tls/listeners.ts and tls/client-handshake.ts compare OpenSSL's error reasons.
+ * - tls/channel-credentials.ts implements `_createSecureConnector` and other internal methods of
+ *   grpc-js credentials.
+ * - client/grpc-channel.ts reads the reason for a failed connection from a grpc-js error message.
+ * - client/grpc-resolver.ts implements the experimental resolver interface of grpc-js.
+ * - tls/listeners.ts puts bytes back into a socket, and expects the TLS layer to read them.
+ * - tls/listeners.ts and tls/client-handshake.ts depend on the text of OpenSSL's error reasons.
  * - cli/server.ts sets V8 flags.
- * - storage/leveldb has its own list, in its README.
+ * - storage/leveldb lists the internals that it uses in its README.
  */
 
 import { IncomingMessage, type Server as HttpServer, type ServerResponse } from 'node:http';
@@ -34,8 +36,9 @@ export function setServerContext(server: Server, context: SecureContext): void {
 }
 
 /**
- * Passes the data of a socket that Node's HTTP server has just accepted to `onData` instead of the
- * parser. Returns the parser's listener, so that the caller can forward the data to it.
+ * Redirects the incoming data of a socket to `onData`, so that the HTTP parser does not receive it.
+ * Node's HTTP server must have just accepted the socket. Returns the parser's listener, so that the
+ * caller can forward the data to the parser.
  */
 export function interceptHttpParser(
   socket: Socket,
@@ -51,8 +54,8 @@ export function interceptHttpParser(
 type AddHeaderLine = (name: string, value: string, headers: object) => void;
 
 /**
- * A request that omits very long header names from `headers`. V8 hashes such property names by
- * their length alone, so all names of the same length would collide.
+ * A request that omits very long header names from `headers`. V8 hashes very long property names by
+ * their length alone, so all such names of the same length would collide.
  */
 export class RequestWithShortNames extends IncomingMessage {
   _addHeaderLine(...line: Parameters<AddHeaderLine>): void {
@@ -62,29 +65,29 @@ export class RequestWithShortNames extends IncomingMessage {
 }
 
 /**
- * Enables the headers timeout on a server that never listens. Node checks the timeout only after
- * the `listening` event.
+ * Enables `headersTimeout` on a server on which `listen` is never called. Node checks this timeout
+ * only after the `listening` event.
  */
 export function enforceHeadersTimeout(server: HttpServer): void {
   server.emit('listening');
 }
 
-/** Calls `listener` when the response has ended, and all of it was passed to the socket. */
+/** Calls `listener` once the response has ended and all its data have been passed to the socket. */
 export function onResponseEnded(response: ServerResponse, listener: () => void): void {
   response.once('prefinish', () => process.nextTick(listener));
 }
 
-/** A node of a tree of sorted-btree. */
+/** A node of a BTree from the package sorted-btree. */
 export interface TreeNode<K> {
-  /** For an inner node, the last key of each child. */
+  /** In an inner node, this array holds the last key of each child. */
   readonly keys: readonly K[];
   readonly children?: readonly TreeNode<K>[];
   size(): number;
 }
 
 /**
- * Returns the root of a BTree. The nodes know their sizes, but the tree has no public method that
- * returns the position of a key.
+ * Returns the root node of a BTree. The tree has no public method that returns the position of a
+ * key, but the position can be computed from the sizes of the nodes.
  */
 export function rootOf<K>(tree: { minKey(): K | undefined }): TreeNode<K> {
   return (tree as unknown as { readonly _root: TreeNode<K> })._root;

@@ -1,6 +1,9 @@
 import { randomInt } from 'node:crypto';
 
-/** The program's source of random numbers. Tests replace it to repeat a run from a seed. */
+/**
+ * The program's source of random numbers. Tests replace it with a seeded generator, so that a run
+ * can be repeated.
+ */
 export interface Random {
   /** An integer in [0, bound). `bound` is at most 2^48 - 1. */
   below(bound: number): number;

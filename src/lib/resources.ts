@@ -6,7 +6,7 @@ export class Resources {
     this.#closers.push(close);
   }
 
-  /** Closes all resources even if some fail. Rejects with the first error. */
+  /** Closes all resources, even if some of them fail to close. Rejects with the first error. */
   async close(): Promise<void> {
     const errors: unknown[] = [];
     for (const close of this.#closers.splice(0).reverse()) {

@@ -1,7 +1,7 @@
 /**
  * Wraps a callback so that it can be revoked while it still waits in a long queue. The callback is
- * called once: with the result, or with undefined if it is revoked first. After that, its closure
- * can be garbage collected.
+ * called only once. It receives the result, or undefined if it is revoked before the result
+ * arrives. After that call, the callback's closure can be garbage collected.
  */
 export class Revocable<T> {
   #callback: ((value: T | undefined) => void) | null;

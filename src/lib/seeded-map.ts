@@ -26,8 +26,8 @@ interface Entry<K, V> {
   readonly key: K;
   readonly hash: number;
   /**
-   * Undefined if the entry was deleted. A deleted entry keeps only `older`, for iterators that
-   * currently point to it.
+   * Undefined if the entry was deleted. A deleted entry loses all its links except `older`, which
+   * an iterator that still points to the entry needs in order to continue.
    */
   value: V | undefined;
   nextInBucket: Entry<K, V> | undefined;
@@ -37,7 +37,10 @@ interface Entry<K, V> {
 
 /** The number of buckets is always a power of two. */
 const MIN_BUCKETS = 4;
-/** A table up to this size does not shrink, because the next burst of requests needs it again. */
+/**
+ * A table with at most this many buckets does not shrink, because the next burst of requests would
+ * need the buckets again.
+ */
 const KEPT_BUCKETS = 128;
 
 /**
@@ -158,8 +161,8 @@ export class SeededSet<K extends number | bigint> extends SeededMap<K, K> {
 }
 
 /**
- * V8 hashes strings above this length by their length alone, both as Map keys and as property
- * names.
+ * If a string is longer than this, V8 computes its hash from its length alone. This applies both to
+ * Map keys and to property names.
  */
 export const MAX_HASHED_LENGTH = 16_383;
 

@@ -1,6 +1,6 @@
 import os from 'node:os';
 
-/** What a process tells others about itself. Simulations replace it. */
+/** The information that a process reports about itself. Simulations supply their own values. */
 export interface ProcessInfo {
   readonly host: string;
   readonly pid: number;
@@ -13,8 +13,8 @@ export function thisProcess(): ProcessInfo {
 }
 
 /**
- * Converts a given time to a Date, for code in which `new Date` is forbidden because it can read
- * the machine's clock.
+ * Converts a given time to a Date. Some code is not allowed to call `new Date`, because that
+ * constructor can read the machine's clock. Such code uses this function instead.
  */
 export function toDate(time: number | string): Date {
   return new Date(time);

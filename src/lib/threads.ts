@@ -1,6 +1,9 @@
 import { Worker, type WorkerOptions } from 'node:worker_threads';
 
-/** An option in NODE_OPTIONS that loads a module, with its value, which may have quotes. */
+/**
+ * Matches an option in NODE_OPTIONS that preloads a module. The match includes the option's value,
+ * which may be quoted.
+ */
 const PRELOAD =
   /(?<!\S)(-r|--require|--import|--(experimental[-_])?loader)(=|\s+)("(\\.|[^"\\])*"|[^\s"])+/g;
 
@@ -18,7 +21,7 @@ export function startThread(
   // Clear WATCH_REPORT_DEPENDENCIES. Under `node --watch`, that variable makes the thread send a
   // message for each module that it loads.
   const env = { ...process.env, NODE_OPTIONS, WATCH_REPORT_DEPENDENCIES: '' };
-  // Pass no `execArgv`, because some arguments of the process, such as --input-type, would prevent
-  // the thread from starting.
+  // Pass an empty `execArgv`, so that the thread does not inherit the arguments of the process.
+  // Some of them, such as --input-type, would prevent the thread from starting.
   return new Worker(path, { ...options, execArgv: [], env });
 }

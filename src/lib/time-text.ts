@@ -1,6 +1,6 @@
 /* Formats times for messages. */
 
-/** In UTC, without milliseconds. */
+/** Formats a time in UTC, without milliseconds. */
 export function formatTime(unixMs: number): string {
   return new Date(unixMs).toISOString().replace(/\.\d+/, '');
 }

@@ -2,12 +2,18 @@ import { COMMIT, VERSION } from './generated/constants.js';
 
 export { COMMIT, VERSION };
 
-/** The lowest of several versions such as `1.10.0`. An invalid version counts as the lowest. */
+/**
+ * Returns the lowest of the given versions, which have the form `1.10.0`. An invalid version counts
+ * as lower than any valid one.
+ */
 export function lowestVersion(versions: readonly [string, ...string[]]): string {
   return versions.reduce((lowest, version) => (isBelow(version, lowest) ? version : lowest));
 }
 
-/** Avoids `localeCompare`, whose first call loads megabytes of collation data. */
+/**
+ * Whether version `one` is lower than version `other`. This function avoids `localeCompare`, whose
+ * first call loads megabytes of collation data.
+ */
 function isBelow(one: string, other: string): boolean {
   const numbers = (version: string) =>
     /^\d+\.\d+\.\d+/.exec(version)?.[0].split('.').map(Number) ?? [-1, -1, -1];
@@ -21,18 +27,18 @@ export function withoutPatch(version: string): string {
 }
 
 /**
- * The etcd release whose behaviour and messages raftkv implements and is tested against. Clients
- * enable features based on it, so it must look like a release of etcd and must not promise missing
- * features.
+ * The version of etcd whose behaviour and messages raftkv implements, and against which raftkv is
+ * tested. Clients use this number to decide which features to enable. So it must look like an etcd
+ * version, and must not imply features that raftkv lacks.
  */
 export const ETCD_VERSION = '3.7.1';
 
-/** The cluster version and the storage version in etcd's sense. */
+/** The value that raftkv reports for what etcd calls the cluster version and storage version. */
 export const ETCD_CLUSTER_VERSION = `${withoutPatch(ETCD_VERSION)}.0`;
 
 /**
- * The advice that errors give when some members still run 0.2.0. This build is not compatible with
- * that release.
+ * The advice that is added to error messages when some members still run raftkv 0.2.0. This build
+ * is not compatible with that release.
  */
 export const UPGRADE_THROUGH_BRIDGE =
   'upgrade all members to 0.3.0 first; see docs/how-to/upgrade.md, "From 0.2.0"';

@@ -11,10 +11,11 @@ export function voterCountProblem(voters: number): string | null {
 }
 
 /**
- * Returns how many more voters may fail before writes stop. A negative result means that writes
- * have already stopped.
+ * Returns how many more voters can fail without stopping writes. A negative result means that
+ * writes have already stopped.
  *
- * @param sets the set of voters, or the new and the old set during a joint change
+ * @param sets normally holds one set of voters. During a joint change, it holds both the new set
+ *   and the old set
  */
 export function failureTolerance<Voter>(
   sets: readonly (readonly Voter[])[],
@@ -23,7 +24,7 @@ export function failureTolerance<Voter>(
   return Math.min(...sets.map((set) => set.filter(isHealthy).length - majoritySize(set.length)));
 }
 
-/** The size of a majority of `voters` members. */
+/** Returns how many votes form a majority in a cluster with the given number of voters. */
 export function majoritySize(voters: number): number {
   return Math.floor(voters / 2) + 1;
 }
@@ -34,7 +35,10 @@ interface Vote {
   readonly voteChange: string;
 }
 
-/** Returns the new and the old voters. They are the same unless a joint change is in progress. */
+/**
+ * Returns the new and the old set of voters. The two sets are the same unless a joint change is in
+ * progress.
+ */
 export function votersAmong<Member extends Vote>(members: readonly Member[]): [Member[], Member[]] {
   const without = (change: string) =>
     members.filter(({ isLearner, voteChange }) => !isLearner && voteChange !== change);
@@ -49,9 +53,10 @@ export interface Location {
 }
 
 /**
- * The host of the first peer URL. It identifies the machine better than the operating system's host
- * name does: containers that publish their ports on one machine have the same host in their URLs,
- * and the URL is known even for a member that has never started.
+ * Returns the host in the member's first peer URL. This host identifies the machine better than the
+ * operating system's host name, for two reasons. Containers that publish their ports on the same
+ * machine have the same host in their URLs. Also, the URL is known even for a member that has never
+ * started.
  */
 export function hostOf({ peerURLs: [url = ''] }: Location): string {
   return /^https?:\/\/(.+):\d+/i.exec(url)?.[1] ?? 'localhost';

@@ -16,12 +16,18 @@ import type { MemberAnswer, SurveyAnswer } from './survey.js';
  * The rules are pure functions, which read no clock, disk or network.
  */
 
-/** `--join`: the replicas agree on the first members, and the cluster admits later ones. */
+/**
+ * The policy for `--join`. The replicas agree among themselves on the first members, and the
+ * cluster admits further members later.
+ */
 export interface SelfManagedPolicy extends SelfManagementConfig {
   readonly kind: 'selfManaged';
 }
 
-/** `--initial-cluster`: the members and their IDs are given, as in etcd. */
+/**
+ * The policy for `--initial-cluster`. As in etcd, the configuration determines the members and
+ * their IDs.
+ */
 export interface StaticPolicy {
   readonly kind: 'static';
   readonly state: 'new' | 'existing';
@@ -48,7 +54,7 @@ export type NewIdentity = Pick<
  * a process asks all other processes to describe themselves (survey.ts).
  */
 export interface JoiningState {
-  /** What this process answers to surveys, including its backups. */
+  /** This process's own answer to surveys. It also says which backup the process could restore. */
   readonly own: Replica;
   /** The most recent answers from all surveys so far, oldest first. */
   readonly recent: readonly SurveyAnswer[];
@@ -61,7 +67,7 @@ export interface JoiningState {
 export interface Wait {
   readonly kind: 'wait';
   readonly reason: string;
-  /** Whether the replica, while it waits, still agrees to the bootstrap that it has proposed. */
+  /** Whether the replica keeps announcing its proposal for a new cluster while it waits. */
   readonly isProposing?: boolean;
   /** Whether the wait has a time limit. When the limit expires, the start fails with `reason`. */
   readonly isLimited?: boolean;
@@ -70,8 +76,8 @@ export interface Wait {
 export type JoiningDecision =
   | Wait
   /**
-   * Agree that the first replica in `proposal` bootstraps the cluster. `bootstrapper` is the answer
-   * of that replica, or undefined if this replica is the first itself.
+   * Agree that the first replica in `proposal` bootstraps the cluster. `bootstrapper` is the survey
+   * answer of that first replica. It is undefined if this replica is itself the first.
    */
   | {
       readonly kind: 'propose';
@@ -80,7 +86,7 @@ export type JoiningDecision =
     }
   /** Ask one of these members to add this replica. */
   | { readonly kind: 'request'; readonly members: readonly MemberAnswer[] }
-  /** Start without data, as a member that the cluster lists. */
+  /** Start without data, as a member that is already in the member list of the cluster. */
   | {
       readonly kind: 'join';
       readonly clusterId: bigint;
@@ -97,7 +103,7 @@ export type JoiningDecision =
       readonly clusterId?: bigint;
       readonly firstRevision?: number;
     }
-  /** Create a cluster with a random id from the backup. The other members join it. */
+  /** Restore the backup as a new cluster with a random id. The other members then join it. */
   | {
       readonly kind: 'restore';
       readonly members: readonly MemberRecord[];
@@ -108,51 +114,64 @@ export function wait(reason: string): Wait {
   return { kind: 'wait', reason };
 }
 
-/** A member that runs, or has loaded its data and is about to start. */
+/** The state of a member that is running, or that has loaded its data and is about to start. */
 export interface MemberState {
-  /** What the member answers to surveys. */
+  /** The member's own answer to surveys. */
   readonly own: Omit<MemberAnswer, 'url'>;
-  /** Its data directory, for messages. */
+  /** The path of the member's data directory, for use in messages. */
   readonly dataPath: string;
   /** See `AuthStore.version`. It is 0 while authentication is disabled. */
   readonly authVersion: number;
-  /** The member has no entries, or has only a backup that can be restored again. */
+  /**
+   * Whether the member has no log entries, or holds only the contents of a backup, which could be
+   * restored again.
+   */
   readonly hasNothingToLose: boolean;
-  /** Whether it has had a leader since its start. */
+  /** Whether the member has had a leader at any time since it started. */
   readonly hasHadLeader: boolean;
   /** How long the member has been running, in election timeouts. */
   readonly runningTimeouts: number;
   /**
-   * The peers that this member does not yet call at their URLs in the member list. A replica that
-   * starts at a new address may run on a copy of a member's data that is meant for another cluster.
-   * So it does not use the listed URLs until its own discovery has found the cluster.
+   * The peers whose URLs in the member list this member must not use yet. A replica that starts at
+   * a new address may be running on a copy of a member's data, and that copy may be meant for
+   * another cluster. So the replica does not use the listed URLs until its own discovery has found
+   * the cluster.
    */
   readonly unconfirmedPeers: readonly bigint[];
 }
 
 export type MemberDecision = { readonly kind: 'leave'; readonly reason: RaftkvError } | Stay;
 
-/** The member stays. The other fields are what the survey has shown. */
+/**
+ * The decision that the member stays in its cluster. The fields other than `kind` hold the findings
+ * of the survey.
+ */
 export interface Stay {
   readonly kind: 'stay';
   /** The members that have answered, with their present URLs. */
   readonly peers: readonly PeerAddress[];
   /**
-   * Whether discovery has found one of `MemberState.unconfirmedPeers` at its address in the member
-   * list, which shows that this member is not a copy.
+   * Whether discovery has found one of `MemberState.unconfirmedPeers` at the address that the
+   * member list has for that peer. If so, this member is not running on a copy of the data.
    */
   readonly isConfirmed: boolean;
-  /** The members that have answered only at addresses that discovery does not show. */
+  /** The members that have answered, but not at any address that discovery returned. */
   readonly undiscovered: readonly bigint[];
-  /** A peer that has recorded the removal of this member, but has no leader to confirm it. */
+  /**
+   * A peer that has recorded the removal of this member. The removal is not certain, because that
+   * peer has no leader.
+   */
   readonly removalKnownBy: bigint | undefined;
   readonly secondCluster: MemberAnswer | undefined;
   /**
-   * The answer from a repaired cluster that this member ignores, because the repair was based on
-   * outdated users and roles.
+   * An answer from a cluster that was created by a repair of this cluster. This member ignores the
+   * repair, because it was based on outdated users and roles.
    */
   readonly outdatedRepair: SurveyAnswer | undefined;
-  /** A member of another, working cluster. Set only while this cluster has lost its majority. */
+  /**
+   * A member of a different cluster that has a leader. This field is set only while this member's
+   * own cluster has no majority.
+   */
   readonly otherLeader: SurveyAnswer | undefined;
 }
 
@@ -161,21 +180,21 @@ export interface Stay {
  * superseded if the cluster knows a later incarnation of the member.
  */
 export interface UnusableState {
-  /** Null if the member id cannot be read either. */
+  /** Null if not even the member id can be read from the data. */
   readonly marker: MemberMarker | null;
   readonly memberName: string;
   readonly error: Error;
 }
 
 export type UnusableDecision =
-  /** `leaderUrls` are further URLs that the next survey must ask. */
+  /** The next survey must ask `leaderUrls` in addition to the discovered addresses. */
   | (Wait & { readonly leaderUrls: readonly string[] })
   /** `fail` means that there is no other replica that could replace the data. */
   | { readonly kind: 'setAside' | 'fail' };
 
 /**
- * The reason with which a member stops when it gives up its cluster, because the cluster's voters
- * are gone. The member has nothing to lose, so its data are deleted.
+ * The error with which a member stops when it abandons a cluster whose voters are gone. Such a
+ * member has nothing to lose, so its data are deleted.
  */
 export class AbandonedClusterError extends MemberError {}
 

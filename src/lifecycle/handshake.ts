@@ -41,8 +41,8 @@ export interface HandshakeParts {
   /** The other members, including those whose addition is not committed yet. */
   readonly peers: () => readonly PeerAddress[];
   /**
-   * Asks the peers for the member list, because this member may lag behind. Null if no peer
-   * answers.
+   * Asks the peers for the member list, because this member's own list may be outdated. Resolves to
+   * null if no peer answers.
    */
   readonly askForMembers: () => Promise<readonly PeerAddress[] | null>;
   /** Called when a peer claims that a repair has replaced the cluster of this member. */
@@ -75,9 +75,10 @@ export class MemberHandshake implements Handshake {
     const isCopy = isOtherProcess && (await caller.isRunning(published.id));
     const introduction = this.introduce(fromId, isForEntries);
     if (!isCopy) return { introduction, refusal: this.#compareIncarnations(theirs) ?? undefined };
-    // The caller runs on a copy of a running member's data. As the latest known incarnation, report
-    // the caller's own incarnation number, but with the id of the running process. The caller
-    // concludes from the different id that it is a copy, and stops.
+    // The caller runs on a copy of a running member's data. In `knownIncarnation`, send back the
+    // caller's own incarnation number, but with the incarnation id of the process that is already
+    // running. The caller sees that this id differs from its own, concludes that it is a copy, and
+    // stops.
     return {
       introduction: { ...introduction, knownIncarnation: { ...incarnation, id: published.id } },
       refusal: denied(
@@ -99,7 +100,10 @@ export class MemberHandshake implements Handshake {
     return this.parts.isRemoved(peer) ? REMOVED_TEXT : null;
   }
 
-  /** Returns the reason to refuse an introduction that is not meant for this member, or null. */
+  /**
+   * If the introduction is not meant for this member, returns the reason to refuse it. Otherwise
+   * returns null.
+   */
   #findMismatch(theirs: Introduction): CallStatus | null {
     const { memberId, identity } = this.parts;
     const { fromId, toId } = theirs;
@@ -126,8 +130,8 @@ export class MemberHandshake implements Handshake {
     const { identity, isRemoved, peers, askForMembers, clock } = this.parts;
     const { fromId } = theirs;
     if (isRemoved(fromId)) {
-      // Send REMOVED_TEXT only if the removal is certain, because a caller that runs 0.3.0 stops on
-      // this text without checking it.
+      // Send REMOVED_TEXT only if the removal is certain. A caller that runs raftkv 0.3.0 stops as
+      // soon as it receives this text, without verifying the removal.
       const own = identity.credentialsFor(fromId);
       const isCertain = relate(theirs, own) === 'same' && own.hasLeader;
       return isCertain ? REMOVED_TEXT : 'the member was removed, but perhaps in another timeline';

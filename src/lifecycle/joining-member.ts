@@ -39,17 +39,23 @@ export const SURVEY_BACKOFF: Backoff = { firstMs: 50, maxMs: 500 };
  */
 const JOIN_TIMEOUT_MS = 2_000;
 const MAX_RECENT_ANSWERS = 64;
-/** On a busy machine, connecting can take this long when many replicas all query each other. */
+/**
+ * The upper limit for the timeout of a survey. On a busy machine, connecting can take this long
+ * when many replicas all query each other.
+ */
 const MAX_DESCRIBE_TIMEOUT_MS = 8_000;
 
 interface JoiningMemberParts extends Environment {
   readonly peerURLs: readonly string[];
   readonly disk: Pick<Disk, 'readFile' | 'writeFile'>;
-  /** The URLs of the previous member's peers. Surveys ask them as well as discovered addresses. */
+  /**
+   * If this process has run a member before, these are the URLs of that member's peers. Surveys ask
+   * these URLs in addition to the discovered addresses.
+   */
   readonly formerPeerUrls: readonly string[];
-  /** Null if the process has no backup location, or must start empty. */
+  /** Null if the process has no backup location, or if it must start without restoring a backup. */
   readonly restorer: Restorer | null;
-  /** Called before each backoff, and before a restore. */
+  /** Called before each delay between two surveys, and before a backup is restored. */
   readonly onWait: (reason: string) => Promise<void>;
   /** Cancels the start. */
   readonly signal: AbortSignal;
@@ -119,8 +125,8 @@ export class JoiningMember {
       if (hasAnswers(found) && (await network.hasNewAddress())) throw new AddressChangedError();
       // Keep asking each replica for as long as it answers, even if discovery no longer shows it.
       known = found.answers.map(({ url }) => url);
-      // If the survey ran into its timeout and found no cluster, double the timeout. A bootstrap
-      // needs the answers of all replicas, so repeating calls that time out would not help.
+      // If the survey timed out and found no cluster, double the timeout. A bootstrap needs the
+      // answers of all replicas, so it would not help to retry with a timeout that is too short.
       const needsTime = clock.now() - askedAt >= timeoutMs && !found.answers.some(hasCluster);
       timeoutMs = needsTime
         ? Math.min(2 * timeoutMs, MAX_DESCRIBE_TIMEOUT_MS)
@@ -242,7 +248,7 @@ export class JoiningMember {
   }
 }
 
-/** Never returns 0. */
+/** Returns a random 64-bit id that is never 0. */
 export function randomId(random: Random): bigint {
   return (BigInt(random.below(2 ** 32)) << 32n) | BigInt(1 + random.below(2 ** 32 - 1));
 }

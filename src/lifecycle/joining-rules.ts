@@ -1,4 +1,4 @@
-/* The rules for a replica with `--join` that has no data. */
+/* The rules for a replica that runs with `--join` and has no data. */
 import { chooseBeginning } from '../backup/restore/offers.js';
 import { FIRST_COMMAND_VERSION } from '../kv/commands.js';
 import type { MemberRecord } from '../kv/members.js';
@@ -35,8 +35,8 @@ const EACH_ADDRESS =
   'such as a headless service';
 
 /**
- * Joins a cluster if any answering replica has one. Otherwise bootstraps a cluster, unless
- * something prevents it.
+ * Decides to join a cluster if any replica that answered belongs to one. Otherwise decides to
+ * bootstrap a cluster, unless something prevents the bootstrap.
  */
 export function decideSelfManaged(
   state: JoiningState,
@@ -89,8 +89,9 @@ function join(memberId: bigint, members: readonly MemberAnswer[]): JoiningDecisi
 }
 
 /**
- * Whether the answer comes from the leader of a cluster in which a member runs 0.2.0. Once all
- * members have started, only such a member can keep the command version from rising.
+ * Whether the answer comes from the leader of a cluster in which a member runs raftkv 0.2.0. If all
+ * members have started and the cluster is still at the first command version, a member that runs
+ * 0.2.0 must be the cause.
  */
 function leadsOutdatedCluster({ id, leaderId, cluster }: MemberAnswer): boolean {
   const haveAllStarted = cluster.members.every(({ name }) => name !== '');
@@ -127,8 +128,8 @@ function whyLeaderless(first: MemberAnswer, members: readonly MemberAnswer[]): s
 }
 
 /**
- * Called when no replica has a cluster. Returns the reason why the replicas still must not create
- * one, or null if they may.
+ * Called when no replica belongs to a cluster. Returns the reason why the replicas must not create
+ * a cluster yet, or null if they may create one.
  */
 function obstacleToBootstrap(
   { own, recent, seenCluster }: JoiningState,
@@ -186,9 +187,10 @@ function isLoadBalancer(url: string, recent: readonly SurveyAnswer[]): boolean {
 }
 
 /**
- * When all replicas propose the same list, the first replica in it creates the cluster. That is the
- * replica with the newest backup, or else the one with the lowest URL. The other voters find their
- * ids in the new cluster and start too.
+ * Each replica proposes a list of the replicas that will form the cluster. When all proposals are
+ * equal, the first replica in the list creates the cluster. The list begins with the replica that
+ * has the newest backup or, if there are no backups, with the replica that has the lowest URL. The
+ * other voters start when they find their ids in the new cluster's member list.
  */
 function bootstrap(
   own: Replica,
@@ -243,9 +245,9 @@ function firstVoters(
 }
 
 /**
- * All initial members must begin with the same records. So a record has only the id and the peer
- * URLs, and each member publishes its other fields when it starts. Until then the member counts as
- * temporary, so that the autopilot can replace it if it never starts.
+ * All initial members must begin with the same member records. So only the id and the peer URLs are
+ * filled in here, and each member publishes its other fields when it starts. Until then the member
+ * counts as temporary, so that the autopilot can replace it if it never starts.
  */
 function toInitialMember({ id, peerURLs }: Pick<MemberRecord, 'id' | 'peerURLs'>): MemberRecord {
   return {
@@ -254,7 +256,7 @@ function toInitialMember({ id, peerURLs }: Pick<MemberRecord, 'id' | 'peerURLs'>
     peerURLs,
     clientURLs: [],
     isLearner: false,
-    // Initial members that run 0.3.0 begin with this value too.
+    // This must match the value with which raftkv 0.3.0 creates the same record.
     commandVersion: FIRST_COMMAND_VERSION,
     management: { isTemporary: true, isStopping: false },
   };

@@ -32,8 +32,8 @@ type State =
   /** Opens the data directory, and repairs the cluster if an operator has asked for it. */
   | { readonly name: 'opening'; readonly repair: RepairTrigger | null }
   /**
-   * The member's data are damaged or superseded. They are kept until the cluster can do without
-   * them.
+   * The member's data are damaged or superseded. The process keeps the data until the cluster no
+   * longer needs them.
    */
   | { readonly name: 'unusable'; readonly error: Error }
   /** Empties the data directory. */
@@ -46,18 +46,21 @@ const REPAIR_CANCELLED =
 
 export interface Failure {
   readonly error: unknown;
-  /** How far the member had got. `empty` means running, but still without its first snapshot. */
+  /**
+   * The stage that the member had reached when the error occurred. `empty` means that the member
+   * was running, but had not received its first snapshot yet.
+   */
   readonly member: 'starting' | 'running' | 'empty';
   readonly isStatic: boolean;
   readonly hasWalDir: boolean;
 }
 
-/** The state that follows when a member ends, or cannot start. */
+/** Returns the state that the process enters after a member has ended or has failed to start. */
 export function stateAfter({ error, member, isStatic, hasWalDir }: Failure): State {
   const failed = { name: 'failed', error } as const;
   if (error instanceof RestartForRepair) return { name: 'opening', repair: 'command' };
   if (error instanceof AddressChangedError) return { name: 'opening', repair: null };
-  // A member of a static cluster cannot join by itself.
+  // A member of a static cluster cannot rejoin as a new member without an operator.
   if (isStatic) return failed;
 
   // With --wal-dir, a missing log does not count as lost, because the disk with that directory is
@@ -81,12 +84,12 @@ export function stateAfter({ error, member, isStatic, hasWalDir }: Failure): Sta
  * Runs the members of a process, one after the other. The daemon, embedded nodes and the simulator
  * all use this class.
  *
- * Invariant: at most one member runs, and none after `stop` has resolved.
+ * Invariant: at most one member runs at a time, and no member runs after `stop` has resolved.
  */
 export class Lifecycle<Served> {
   /**
-   * What `MemberHost.serve` has returned for the latest member. During a restart, that member has
-   * already stopped.
+   * The value that `MemberHost.serve` returned for the latest member. During a restart, this is
+   * still the value for the member that has stopped.
    */
   current!: Served;
   /** Everything that the current state has opened. */
@@ -95,21 +98,22 @@ export class Lifecycle<Served> {
   #restart: Promise<void> = Promise.resolve();
   #stop: Promise<void> | undefined;
   /**
-   * The URLs of the previous member's peers. They are asked in addition to discovery, which may not
-   * show the new leader after a repair.
+   * The URLs of the previous member's peers. Surveys ask these URLs as well as the discovered ones,
+   * because discovery may not find the new leader after a repair.
    */
   #formerPeerUrls: readonly string[] = [];
   /**
-   * The latest member. The next start sets this field to null just before it carries out any
-   * requested repair. So if `stop` finds a member here that has accepted a repair, it knows that it
-   * has cancelled that repair.
+   * The latest member. The next start sets this field to null just before carrying out any
+   * requested repair. So if `stop` finds that the field still holds a member that has accepted a
+   * repair, the repair has not begun, and stopping has cancelled it.
    */
   #member: Member | null = null;
 
   private constructor(private readonly ports: LifecyclePorts<Served>) {}
 
   /**
-   * Resolves when the first member runs. When it rejects, everything is closed again.
+   * Resolves when the first member is running. If the start fails, this method closes everything
+   * that it has opened, and then rejects.
    *
    * @param signal cancels the start
    */
@@ -203,9 +207,9 @@ export class Lifecycle<Served> {
       },
     });
     try {
-      // For a static member that restores nothing, do not open the ports yet. Such a member usually
-      // starts at once, and clients that connected earlier would find a port that does not serve
-      // gRPC.
+      // Do not open the peer port yet if the member is static and has no backup location to restore
+      // from. Such a member usually starts at once, and if the port were opened early, a client
+      // could connect to it before it serves gRPC.
       if (policy().kind === 'selfManaged' || restorer) await openPeerPort();
       return await joining.run();
     } finally {
@@ -269,11 +273,12 @@ export class Lifecycle<Served> {
     const next = this.#stateAfter(error, isEmpty ? 'empty' : 'running');
     // Report the failure without closing anything first, because closing can hang on a failed disk.
     if (next.name === 'failed') return onFailure(asError(error));
-    // Do not start another member if the process is stopping. This case occurs with `leavesOnStop`,
-    // where the member ends as soon as its removal is applied.
+    // Do not start another member if the process is stopping. This happens with `leavesOnStop`: the
+    // stopping member is removed from the cluster, and ends as soon as it applies that removal.
     if (signal.aborted) return;
-    // Forget the peers if the data were superseded. This replica may be a copy, which must not join
-    // the cluster of the original unless its own discovery finds that cluster.
+    // Forget the peers if the data were superseded, because this replica may then be a copy of
+    // another replica. A copy may join the original's cluster only if the copy's own discovery
+    // finds that cluster.
     this.#formerPeerUrls = isSupersededError(error) ? [] : monitor.addresses.confirmedUrls;
     this.#restart = this.#restart
       .then(() => this.#resources.close())
@@ -284,8 +289,8 @@ export class Lifecycle<Served> {
   }
 
   /**
-   * Waits until the unusable data can be set aside. Meanwhile the replica answers no surveys, so
-   * that the other replicas do not take it for an empty replica and bootstrap a cluster.
+   * Waits until the unusable data can be set aside. Meanwhile this replica answers no surveys.
+   * Otherwise the other replicas could mistake it for an empty replica and bootstrap a cluster.
    */
   async #awaitReplacement(error: Error, signal: AbortSignal): Promise<State> {
     const { clock, logger, network, waiting, folders, policy, settings } = this.ports;

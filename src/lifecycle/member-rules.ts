@@ -1,6 +1,6 @@
 /*
- * The rules for a process that has data: whether its member may stay, and when its data may be set
- * aside.
+ * The rules for a process that has data. They decide whether the process's member may stay in its
+ * cluster, and when the data may be set aside.
  */
 import { formatId } from '../lib/ids.js';
 import { majoritySize } from '../lib/voters.js';
@@ -41,16 +41,17 @@ export function decideForMember(state: MemberState, all: Survey, policy: Policy)
   const found = unconfirmedPeers.length > 0 ? { ...all, answers: all.discovered } : all;
   const members = found.answers.filter(hasCluster);
   const peers = peersIn(state, members);
-  // The clusters that a repair has created from this cluster, without this member.
+  // The answers from clusters that were created by a repair of this cluster and that do not include
+  // this member.
   const repairs = members
     .filter(({ cluster }) => relate(own.cluster, cluster) === 'successor')
     .filter(({ cluster }) => !cluster.members.some(({ id }) => id === own.id));
-  // Skip clusters that a repair has created from this one, because `whyReplaced` decides about
-  // those.
+  // Skip clusters that were created by a repair of this cluster, because `whyReplaced` handles
+  // them.
   const otherLeader = hasLostMajority(state, found)
     ? members.filter(hasLeader).find(({ cluster }) => relate(own.cluster, cluster) !== 'successor')
     : undefined;
-  // Another process that runs as this member, and has a leader.
+  // Look for another process that runs with this member's ID and has a leader.
   const duplicate = found.withOwnId
     .filter(hasCluster)
     .filter(({ cluster }) => isSameCluster(own.cluster, cluster))
@@ -70,9 +71,10 @@ export function decideForMember(state: MemberState, all: Survey, policy: Policy)
   return {
     kind: 'stay',
     peers: peers.map(({ id, peerURLs }) => ({ id, peerURLs })),
-    // The cluster is confirmed only by a peer that was in the member list when this member started,
-    // and that still runs at its listed address. A peer that has moved may be a copy too, and a
-    // peer that was added later may have joined a cluster of copies.
+    // A peer confirms that this member is in its original cluster only if the peer was in the
+    // member list when this member started, and still runs at its listed address. A peer that has
+    // moved may itself be a copy, and a peer that was added later may have joined a cluster of
+    // copies.
     isConfirmed: peers.some(
       (peer) => unconfirmedPeers.includes(peer.id) && !hasMoved(peer, peer.cluster.members),
     ),
@@ -84,7 +86,7 @@ export function decideForMember(state: MemberState, all: Survey, policy: Policy)
   };
 }
 
-/** Whether a member list has URLs for a member that differ from the URLs at which it runs. */
+/** Whether `members` lists the given member with URLs that differ from its `peerURLs`. */
 export function hasMoved({ id, peerURLs }: PeerAddress, members: readonly PeerAddress[]): boolean {
   return members.some((listed) => listed.id === id && listed.peerURLs.join() !== peerURLs.join());
 }
@@ -98,8 +100,8 @@ function peersIn({ own }: MemberState, answers: readonly SurveyAnswer[]): Member
 }
 
 /**
- * Whether the member that performed a repair had missed changes of users and roles that this member
- * knows. If so, the repair may have been unauthorized.
+ * Whether this member knows of changes to users and roles that the repairing member had missed when
+ * it performed the repair. If so, the repair may have been unauthorized.
  */
 function hasOutdatedUsers({ own, authVersion }: MemberState, { cluster }: MemberAnswer): boolean {
   const place = cluster.timeline?.ancestors.indexOf(own.cluster.timeline?.id ?? 0n) ?? -1;
@@ -108,9 +110,9 @@ function hasOutdatedUsers({ own, authVersion }: MemberState, { cluster }: Member
 
 /**
  * Returns a reason to leave if a repair has replaced this cluster and the new cluster has a leader,
- * even if this member has a leader too. There is one exception. The member that performs a repair
- * leaves its old cluster. If that member still runs in this cluster, the repair was made from a
- * copy of its data and does not replace this cluster.
+ * even if this member has a leader too. There is one exception: the member that performed the
+ * repair still runs in this cluster. A repair takes that member out of its old cluster, so the
+ * repair must have been made from a copy of the member's data, and does not replace this cluster.
  */
 function whyReplaced(state: MemberState, repairs: MemberAnswer[], peers: MemberAnswer[]) {
   const running = peers.map(({ id }) => id);
@@ -143,9 +145,9 @@ function whyCopy({ own }: MemberState, other: MemberAnswer) {
 
 /**
  * Returns a reason to leave if a peer reports that this member was removed. The report is ignored
- * if this member has a leader, because it would then learn of a removal from its own log. It is
- * also ignored if the peer has no leader, because the peer's log may have diverged from the
- * majority's log.
+ * if this member has a leader, because this member would then learn of a removal from its own log.
+ * The report is also ignored if the peer has no leader, because the peer's log may have diverged
+ * from the majority's log.
  */
 function whyRemoved({ own }: MemberState, members: MemberAnswer[]) {
   const isRemoved = members
@@ -182,8 +184,8 @@ function whyLeftOver(
 
 /**
  * Returns a reason to leave if the member has no data to lose and the voters of its cluster are
- * gone, for example after a crash in the middle of a bootstrap. The member leaves only once its
- * replica could join or bootstrap another cluster.
+ * gone, for example after a crash in the middle of a bootstrap. The member does not leave until
+ * this process would be able to join or bootstrap another cluster.
  */
 function whyAbandoned(
   state: MemberState,
@@ -201,18 +203,22 @@ function whyAbandoned(
   );
 }
 
-/** Whether no member of this cluster has a leader, and those that answer cannot elect one. */
+/**
+ * Whether this cluster has lost its majority: none of the members that answered has a leader, and
+ * together they cannot elect one. This member counts as having answered.
+ */
 function hasLostMajority({ own }: MemberState, { answers }: Survey): boolean {
-  // Ignore answers from other clusters even if their member ID is one of this cluster's, because a
-  // member keeps its ID when it repairs its cluster or is restored.
+  // Ignore an answer from another cluster even if it carries the ID of a member of this cluster,
+  // because a member keeps its ID when it repairs its cluster or is restored.
   const present = [own, ...answers].filter(
     ({ cluster }) => cluster === undefined || isSameCluster(own.cluster, cluster),
   );
   if (present.some(hasLeader)) return false;
   const voters = own.cluster.members.filter(({ isLearner }) => !isLearner);
   const presentVoters = voters.filter(({ id }) => present.some((one) => one.id === id));
-  // The cluster also cannot elect a leader if none of these members has data. This can happen after
-  // a restore, because at first only the member that performed the restore has the data.
+  // The cluster also cannot elect a leader if none of the members in `present` has data. This can
+  // happen after a restore, because at first only the member that performed the restore has the
+  // data.
   return !present.some(hasData) || presentVoters.length < majoritySize(voters.length);
 }
 
@@ -220,7 +226,10 @@ function hasData({ cluster, firstRevision }: Replica): boolean {
   return cluster !== undefined && (cluster.timeline?.isOpen !== true || firstRevision !== 0);
 }
 
-/** Detects a split brain: finds a member of another cluster that has committed entries. */
+/**
+ * Detects a split brain by looking for a member of another cluster. A cluster counts only if it has
+ * committed entries.
+ */
 function findSecondCluster({ own }: MemberState, { discovered, withOwnId }: Survey) {
   return (
     [...discovered, ...withOwnId]
@@ -233,8 +242,9 @@ function findSecondCluster({ own }: MemberState, { discovered, withOwnId }: Surv
 }
 
 /**
- * Damaged or superseded files may be the last copy of some entries. So they are kept until
- * discovery shows that their cluster has a leader, and therefore does not need these files.
+ * Decides what to do with damaged or superseded files. They may be the last copy of some entries,
+ * so they are kept until a survey shows that their cluster has a leader. A cluster with a leader
+ * does not need these files.
  */
 export function decideForUnusableData(
   { marker, memberName, error }: UnusableState,
@@ -244,14 +254,14 @@ export function decideForUnusableData(
   const isOwnCluster = ({ leaderId, cluster }: MemberAnswer): boolean => {
     const { members, removedIds } = cluster;
     if (!marker) return members.some(({ id, name }) => name === memberName && id !== leaderId);
-    // Include the removed IDs, because a cluster that was repaired without this member lists its ID
-    // there.
+    // Include the removed IDs, because a cluster that was repaired without this member lists this
+    // member as removed.
     const ids = [...members.map(({ id }) => id), ...removedIds];
     if (!ids.includes(marker.memberId)) return false;
-    // If this member has repaired its cluster, accept only the repaired cluster and its
-    // descendants. The replaced cluster lists the member's ID too, but lacks the later entries. A
-    // repair gives the new cluster and its timeline the same ID, so the cluster ID can be looked up
-    // among the ancestors.
+    // If this member has repaired its cluster, accept only the cluster that the repair created, and
+    // that cluster's descendants. The old cluster lists this member's ID too, but lacks the entries
+    // written since the repair. `ancestors` holds timeline IDs, but the cluster ID can be looked up
+    // there, because a repair gives the new cluster and its timeline the same ID.
     const lineage = [cluster.clusterId, ...(cluster.timeline?.ancestors ?? [])];
     return !hasRepaired(marker) || lineage.includes(marker.clusterId);
   };
@@ -277,7 +287,7 @@ export function decideForUnusableData(
   };
 }
 
-/** Whether the cluster of a member was created by a completed repair of that member's data. */
+/** Whether the member has completed a repair, and that repair created its current cluster. */
 function hasRepaired({ forced, clusterId }: MemberMarker): boolean {
   return forced !== undefined && forced.stage !== 'begun' && forced.formerClusterId !== clusterId;
 }

@@ -21,10 +21,14 @@ const POLL_MS = 500;
 /** The interval of routine surveys, in election timeouts. */
 const SECOND_CLUSTER_TIMEOUTS = 10;
 /**
- * The interval of routine surveys for a follower that has found nothing new, in election timeouts.
+ * The longer interval between routine surveys, in election timeouts. A follower uses it if its last
+ * routine survey got an answer from every address and found no new problem.
  */
 const CALM_TIMEOUTS = 60;
-/** How long the first election waits for initial members, in election timeouts. */
+/**
+ * How long a member delays the first election while it waits for the other initial members to
+ * answer, in election timeouts.
+ */
 const BOOTSTRAP_TIMEOUTS = 2;
 const BOOTSTRAP_POLL_MS = 50;
 
@@ -39,9 +43,9 @@ interface MonitorParts extends Environment {
 }
 
 /**
- * Surveys the other processes on behalf of a member, and carries out what member-rules.ts decides:
- * it either stops the member or keeps it connected to its peers. It also answers the surveys of
- * other processes.
+ * Surveys the other processes on behalf of a member. Depending on what member-rules.ts decides, the
+ * monitor then either stops the member or keeps the member connected to its peers. The monitor also
+ * answers the surveys of other processes.
  */
 export class MemberMonitor {
   readonly handshake: MemberHandshake;
@@ -76,10 +80,13 @@ export class MemberMonitor {
     });
   }
 
-  /** Called at the start and after each change of the member list, with the peers in that list. */
+  /**
+   * Called when the member starts, and after each change of the member list. `peers` holds the
+   * peers in that list.
+   */
   setListed(peers = this.addresses.listed): void {
     const { addresses } = this;
-    // When a member was added, survey again soon to check that discovery shows it.
+    // If a member was added, survey again soon to check that discovery finds the new member.
     if (peers.length > addresses.listed.length) this.#report.isCalm = false;
     addresses.listed = peers;
     this.parts.setPeers(addresses.current);
@@ -133,8 +140,8 @@ export class MemberMonitor {
 
   /**
    * Call this before the member starts. A sole voter becomes the leader without contacting any
-   * peer. If it has started from copied data or from old temporary files, it would accept writes
-   * until its first survey. This check prevents that.
+   * peer. Without this check, a sole voter that starts from copied data or from old temporary files
+   * would accept writes until its first survey.
    *
    * @throws the reason why the member must not start
    */
@@ -235,8 +242,9 @@ export class MemberMonitor {
     const { member } = this;
     const { auth, consensus, identity, electionTimeoutMs } = member;
     const { lastIndex } = consensus.log;
-    // Restored data count as nothing to lose only after an automatic restore, because that restore
-    // can be repeated. After a manual restore, no member has the field `management`.
+    // A member that holds only restored data has nothing to lose if the restore was automatic,
+    // because an automatic restore can be repeated. A manual restore is recognized by the fact that
+    // no member record has the field `management`.
     const isRestored =
       identity.timeline.origin !== 0n && member.members().some(({ management }) => management);
     this.#observeLeader();
@@ -263,11 +271,12 @@ export class MemberMonitor {
     return allUrls(this.member.knownMembers.list().filter(({ id }) => id === this.member.memberId));
   }
 
-  /** The most recent of the peers' member lists. */
+  /** Asks the peers for their member lists, and returns the most recent list. */
   async #askForMembers(): Promise<readonly PeerAddress[] | null> {
     const { answers } = await this.#ask(allUrls(this.addresses.current));
-    // Find the most recent list by counting the additions and removals behind it. Each current
-    // member stands for one addition, and each removed ID for an addition and a removal.
+    // The most recent list is the one that has gone through the most additions and removals. Each
+    // current member counts as one change (its addition), and each removed ID counts as two (its
+    // addition and its removal).
     const changes = ({ members, removedIds }: ClusterDescription) =>
       members.length + 2 * removedIds.length;
     const [latest] = answers

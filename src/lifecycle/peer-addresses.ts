@@ -8,30 +8,37 @@ import { hasMoved } from './member-rules.js';
 import { allUrls } from './survey.js';
 
 /**
- * The addresses at which a member calls its peers. This class also keeps a clone, which is a
- * replica that runs on a copy of another member's data, from connecting to the original's cluster.
+ * Tracks the addresses at which a member calls its peers. This class also prevents a clone from
+ * connecting to the original's cluster. A clone is a replica that runs on a copy of the data of
+ * another member, the original.
  *
- * A replica uses the addresses that discovery shows until it has a leader and the member list has
- * its current URLs. So any two members can connect: either one of them finds the other through
- * discovery, or the member list has the current URLs of both. A connection in one direction is
- * enough.
+ * A replica calls its peers at their discovered addresses until the replica has a leader and is in
+ * the member list with its current URLs. So any two members can connect, because either the member
+ * list has the current URLs of both, or one member finds the other through discovery. A connection
+ * in one direction is enough.
  *
- * A replica that starts at a new address may be a clone. It then treats all its peers as
- * unconfirmed, and calls only those that discovery shows. This restriction ends when discovery
- * shows a peer at its listed address, or when the member list has new addresses for all unconfirmed
- * peers.
+ * A replica that starts at a new address may be a clone. Such a replica treats all its peers as
+ * unconfirmed, and calls only the peers that discovery finds. This restriction ends when discovery
+ * finds a peer at that peer's listed address, or when the member list has new addresses for all
+ * unconfirmed peers.
  */
 export class PeerAddresses {
   /**
    * The peers in the member list, including those whose addition is in the log but not applied yet.
    */
   listed: readonly PeerAddress[];
-  /** The peers as they were listed at the start. Empty unless this member may be a clone. */
+  /**
+   * The peers that were in the member list when this member started, with the URLs that they had
+   * then. Empty unless this member may be a clone.
+   */
   unconfirmed: readonly PeerAddress[];
   /** The peers that surveys have found. Their URLs replace the listed ones. */
   readonly #found = new Map<bigint, PeerAddress>();
 
-  /** @param own where this member can be reached now. Null if it is static, and so never moves */
+  /**
+   * @param own the address at which this member can be reached now, or null for a static member,
+   *   whose address never changes
+   */
   constructor(
     private readonly member: Member,
     private readonly own: PeerAddress | null,
@@ -41,7 +48,7 @@ export class PeerAddresses {
     this.unconfirmed = this.hasMoved ? this.listed : [];
   }
 
-  /** Whether the member list has other URLs for this member than those at which it runs. */
+  /** Whether this member runs at URLs that differ from its URLs in the member list. */
   get hasMoved(): boolean {
     return this.own !== null && hasMoved(this.own, this.member.knownMembers.list());
   }
@@ -62,7 +69,10 @@ export class PeerAddresses {
     return this.unconfirmed.length > 0;
   }
 
-  /** If this member may be a clone, the peers that it has not discovered yet and must not call. */
+  /**
+   * The peers that this member must not call, because it may be a clone and has not discovered them
+   * yet. Empty if this member is not suspected of being a clone.
+   */
   get #missing(): bigint[] {
     const listed = this.#mayBeClone ? this.listed.map(({ id }) => id) : [];
     return listed.filter((id) => !this.#found.has(id) && !this.member.kv().removedMembers.has(id));
@@ -86,7 +96,10 @@ export class PeerAddresses {
     this.onChange(this.current);
   }
 
-  /** Connects to the peers that a survey has found, and records a new address of this member. */
+  /**
+   * Connects to the peers that a survey has found. If this member has moved, also records its new
+   * address in the member list.
+   */
   async reconnect({ peers, isConfirmed }: Stay, logger: Logger, log: LimitedLog): Promise<void> {
     const { member, own } = this;
     if (own === null) return;
@@ -95,16 +108,17 @@ export class PeerAddresses {
     this.onChange(this.current);
     const missing = this.#missing.map(formatId);
     if (missing.length > 0) {
-      // The old address stays in the member list for now, so that the member still treats its peers
-      // as unconfirmed after a restart.
+      // Leave this member's old address in the member list for now, so that this member still
+      // treats its peers as unconfirmed if it restarts.
       const text = 'this member has a new address, and cannot find all of its peers through --join';
       return log.warn('moved', { missing }, text);
     }
     if (!this.hasMoved || member.consensus.leaderId === null) return;
     const { peerURLs } = own;
     try {
-      // Update the peers' addresses before this member's own. Once its own new address is listed, a
-      // restarted member no longer suspects that it is a clone, and calls all listed URLs.
+      // Update the peers' addresses first, and this member's address last. If this member restarts
+      // after its new address is listed, it no longer suspects that it is a clone, and so it calls
+      // all URLs in the member list.
       for (const peer of this.#mayBeClone ? this.#found.values() : []) {
         if (!hasMoved(peer, member.knownMembers.list())) continue;
         await member.membership.change({ kind: 'update', ...peer });

@@ -19,7 +19,7 @@ import type { NewIdentity, Policy } from './decision.js';
 import type { DataFolders } from './set-aside.js';
 import type { Discovery } from './survey.js';
 
-/** What all parts of the lifecycle share. */
+/** The settings and services that all parts of the lifecycle share. */
 export interface Environment {
   /** The options that do not change while the process runs. */
   readonly settings: {
@@ -30,7 +30,7 @@ export interface Environment {
     readonly initialCorruptCheck: boolean;
     readonly hasWalDir: boolean;
   };
-  /** The result can change while the process runs. */
+  /** Returns the current policy, which can change while the process runs. */
   readonly policy: () => Policy;
   readonly clock: Clock;
   readonly random: Random;
@@ -41,50 +41,74 @@ export interface Environment {
 }
 
 /**
- * `Served` is the result of `MemberHost.serve`, which the code that uses the lifecycle receives for
- * each member that starts.
+ * Everything that `Lifecycle` needs from its caller. `Served` is the type that `MemberHost.serve`
+ * returns. Each time a member starts, the caller can read that result from `Lifecycle.current`.
  */
 export interface LifecyclePorts<Served> extends Environment {
   /** Milliseconds since 1970. */
   readonly wallClock: () => number;
   readonly waiting: WaitingPorts;
   readonly folders: DataFolders;
-  /** Finds the address of this machine and opens the data directory, for one start of a member. */
+  /**
+   * Finds the address of this machine and opens the data directory. Called again before each start
+   * of a member.
+   */
   open(resources: Resources, signal: AbortSignal): Promise<Site<Served>>;
-  /** Called each time a member has started, except for the first member. */
+  /**
+   * Called after each restart, once the new member is running. It is not called when the process
+   * starts its first member.
+   */
   readonly onRestarted: () => void;
-  /** Called when the process has failed permanently, after its first member has started. */
+  /**
+   * Called if the process fails permanently. A failure before the first member has started makes
+   * `Lifecycle.start` reject instead.
+   */
   readonly onFailure: (error: Error) => void;
 }
 
-/** Calls to other processes, each on its own connection and with a time limit. */
+/** Makes calls to other processes. Each call uses its own connection and has a time limit. */
 export interface Network {
   /** In a static cluster, discovery returns the other members in `--initial-cluster`. */
   discovery(signal: AbortSignal): Discovery;
-  /** Like `Discovery.describe`, but checks the certificate as for a connection between members. */
+  /**
+   * Like `Discovery.describe`, but checks the other process's certificate in the same way as a
+   * connection between members does.
+   */
   describePeer(url: string, signal: AbortSignal): Promise<Replica>;
-  /** Asks the member at `url` to add this replica. If it is not added, rejects with the reason. */
+  /**
+   * Asks the member at `url` to add this replica to the cluster. Rejects with the reason if the
+   * replica is not added.
+   */
   admit(url: string, args: AdmitArgs, signal: AbortSignal): Promise<ClusterDescription>;
-  /** Whether this machine has lost the address that it advertises, and has another one. */
+  /**
+   * Whether this machine has lost the address that it advertises, and now has a different address.
+   */
   hasNewAddress(): Promise<boolean>;
 }
 
-/** The network ports that a process serves while it runs no member. */
+/** The network ports on which a process listens while it is not running a member. */
 export interface WaitingPorts {
-  /** Shows why the process is waiting, in the log and in the readiness probe. */
+  /**
+   * Writes the reason why the process is waiting to the log, and shows it in the readiness probe.
+   */
   report(reason: string): Promise<void>;
-  /** Answers surveys, until `closePeerPort`. May be called more than once. */
+  /**
+   * Opens the peer port and answers surveys on it until `closePeerPort` is called. May be called
+   * more than once.
+   */
   openPeerPort(describe: () => Replica): Promise<void>;
   closePeerPort(): Promise<void>;
   closeProbes(): Promise<void>;
 }
 
-/** An open data directory at a known address. */
+/** An open data directory, together with the peer URLs at which this process can be reached. */
 export interface Site<Served> {
   readonly disk: Disk;
-  /** Sorted. */
+  /** The peer URLs that this process advertises, in sorted order. */
   readonly peerURLs: readonly string[];
-  /** Null if the process has no backup location, or must start empty. */
+  /**
+   * Returns null if the process has no backup location, or is configured not to restore a backup.
+   */
   restorer(): Restorer | null;
   /** @param hasData whether the member has started before */
   prepare(identity: NewIdentity, hasData: boolean): Promise<MemberHost<Served>>;
@@ -94,7 +118,7 @@ export interface Site<Served> {
 export interface MemberHost<Served> {
   readonly options: MemberOptions;
   readonly ports: Omit<MemberPorts, 'onFailure'>;
-  /** Called when the member has loaded its data, before any other method. */
+  /** Called when the member has loaded its data. No other method is called before this one. */
   attach(member: Member, handshake: Handshake): Promise<void>;
   setPeers(peers: readonly PeerAddress[]): void;
   /** Opens the ports for peers and clients. */

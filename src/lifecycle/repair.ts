@@ -1,8 +1,8 @@
 /*
- * Repairs a cluster that has lost its majority: the data of one member become a new timeline, in
- * which that member is the only member (docs/design/lifecycle.md). The repair runs before the
- * member starts. So `raftkv repair` first runs the checks of `Repair.plan`, and then restarts the
- * member.
+ * Repairs a cluster that has lost its majority. The data of one member become the start of a new
+ * timeline, and all other members are removed (docs/design/lifecycle.md). A repair can run only
+ * before the member starts. So `raftkv repair` first runs the checks of `Repair.plan` on the
+ * running member, and then restarts the member to carry out the repair.
  */
 import { encodeAlarmKey } from '../kv/alarms.js';
 import { loadState, stateWrite } from '../kv/load.js';
@@ -23,9 +23,9 @@ import { type MemberMarker, readMemberMarker, writeMemberMarker } from '../stora
 import { allUrls, ask, type Discovery } from './survey.js';
 
 /**
- * A repair adds this to the member's last incarnation number, so that the next incarnation is
- * higher than any in the log. If the data directory is an older copy, the log may hold later
- * incarnations than the directory has recorded.
+ * A repair adds this amount to the member's last incarnation number, so that the next incarnation
+ * number is higher than any in the log. The margin is needed because, if the data directory is an
+ * older copy, the log may hold later incarnations than the directory has recorded.
  */
 const SKIPPED_INCARNATIONS = 2 ** 32;
 
@@ -36,22 +36,22 @@ export interface RepairParts {
   readonly disk: Disk;
   readonly logger: Logger;
   /**
-   * Whether the process was started with `--force-new-cluster`. Unlike the trigger `flag`, this
-   * also holds for the later members that the process runs.
+   * Whether the process was started with `--force-new-cluster`. This is true for every member that
+   * such a process runs, whereas the `RepairTrigger` is `flag` only for the first member.
    */
   readonly hasFlag?: boolean;
-  /** A random id for the new cluster, which is also the id of its timeline. */
+  /** A random id for the new cluster. The new timeline gets the same id. */
   readonly newId: bigint;
   /** Milliseconds since 1970. */
   readonly wallClock: () => number;
-  /** Asks the member at a peer URL for its cluster. Rejects if there is no answer. */
+  /** Asks the member at a peer URL to describe its cluster. Rejects if there is no answer. */
   readonly describe: Discovery['describe'];
 }
 
 /**
  * Call this before each start of a member. It repairs the cluster if `trigger` is set, and
- * completes a repair that was interrupted. `--force-new-cluster` takes effect only once, and works
- * again only after the process has been started without the flag.
+ * completes a repair that was interrupted. `--force-new-cluster` takes effect only once. To use the
+ * flag again, the operator must first start the process without it.
  *
  * @throws MemberError MEMBER_CANNOT_REPAIR, or DamageError. In both cases the data are unchanged
  */
@@ -120,12 +120,13 @@ async function repair(
         throw cannotRepair('a majority of the voters answers; remove --force-new-cluster');
       }
     }
-    // Record the repair after the checks, so that the member can return to its cluster if they
-    // reject the repair. Record it before changing the data, because once the member is the only
-    // voter, it must never run with the old cluster id.
+    // Record the repair only after the checks above, so that the member can return to its cluster
+    // if a check fails. But record the repair before changing the data, because once the member is
+    // the only voter, it must never run with the old cluster id.
     await record('begun');
     const revision = await keepOnlyMember(data, memberId, clusterId, parts);
-    // The stage `done` keeps the flag from acting again at the next start.
+    // The stage `done` prevents `--force-new-cluster` from causing another repair at the next
+    // start.
     const hasFlag = trigger === 'flag' || marker.forced?.stage === 'done';
     await record(hasFlag ? 'done' : 'over');
     const ids = {
@@ -141,10 +142,11 @@ async function repair(
 
 /**
  * Turns the data of a stopped member into the start of a child timeline. Members of the parent
- * timeline stop when they learn of the child. Can be repeated after a crash.
+ * timeline stop when they learn of the child timeline. It is safe to call this function again after
+ * a crash.
  *
- * All entries of the log are applied, committed or not, and then compacted. So it does not matter
- * which membership change was in progress.
+ * All entries of the log are applied, whether or not they are committed, and the log is then
+ * compacted. So it does not matter whether a membership change was in progress.
  *
  * @returns the new revision
  */
@@ -166,7 +168,8 @@ async function keepOnlyMember(
     const value = member.id === memberId ? encodeMemberRecord(member) : encodeTombstone(member.id);
     return { table: 'member', key: encodeMemberKey(member.id), value };
   });
-  // Delete the alarms of the removed members, which would otherwise block writes permanently.
+  // Delete the alarms of the removed members. Otherwise those alarms would block writes
+  // permanently.
   const alarms = kv.alarms
     .list()
     .filter((alarm) => alarm.memberId !== memberId)

@@ -1,9 +1,12 @@
-/* When a replica joins again as a new member, this module handles its former member's data. */
+/* When a replica rejoins as a new member, this module handles the data of its previous member. */
 import { formatId } from '../lib/ids.js';
 import type { Disk } from '../storage/disk.js';
 import type { MemberMarker } from '../storage/member-store.js';
 
-/** The id of the last cluster that a replica has seen. The file is in its data directory. */
+/**
+ * The name of the file in a replica's data directory that holds the id of the last cluster that the
+ * replica has seen.
+ */
 export const SEEN_CLUSTER_FILE = 'seen-cluster';
 
 /**
@@ -16,11 +19,14 @@ export interface DataFolders extends Pick<Disk, 'writeFile'> {
    * or the marker is damaged.
    */
   readMarker(folder: 'current' | 'setAside'): Promise<MemberMarker | null>;
-  /** Moves the current data to `set-aside`, and deletes what was there. */
+  /** Deletes the previous contents of `set-aside`, and moves the current data there. */
   moveAside(): Promise<void>;
   /** Deletes the current data. */
   discard(): Promise<void>;
-  /** Renames `set-aside` to `set-aside-SUFFIX`, which only an operator deletes. */
+  /**
+   * Renames the folder `set-aside` to `set-aside-SUFFIX`. The renamed folder is never deleted
+   * automatically.
+   */
   archive(suffix: string): Promise<void>;
 }
 
@@ -33,8 +39,9 @@ export function recordSeenCluster(disk: Pick<Disk, 'writeFile'>, clusterId: bigi
 }
 
 /**
- * Sets the data aside, and records the id of the cluster that they belong to. The record keeps the
- * replica from bootstrapping an empty cluster in place of the one whose data it still holds.
+ * Sets the data aside, and records the id of the cluster that they belong to. The recorded id
+ * prevents the replica from bootstrapping an empty cluster while it still holds the data of the old
+ * cluster.
  */
 export async function setDataAside(folders: DataFolders, nowMs: number): Promise<void> {
   const former = await folders.readMarker('current');
@@ -44,9 +51,9 @@ export async function setDataAside(folders: DataFolders, nowMs: number): Promise
 }
 
 /**
- * Call this before the data that were set aside are replaced or deleted. If they belong to a
- * different cluster than the current data, they may be that cluster's only copy, so they are
- * archived under their own name.
+ * Call this before replacing or deleting the data in `set-aside`. If those data belong to a
+ * different cluster than the current data do, they may be the only copy of that cluster's data. In
+ * that case this function preserves them by renaming their folder.
  */
 export async function keepOtherCluster(folders: DataFolders, nowMs: number): Promise<void> {
   const aside = await folders.readMarker('setAside');

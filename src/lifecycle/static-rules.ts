@@ -1,4 +1,4 @@
-/* The rules for `--initial-cluster`. */
+/* The rules for a static member, which is a process that runs with `--initial-cluster`. */
 import { chooseBeginning } from '../backup/restore/offers.js';
 import { ConfigError } from '../config/errors.js';
 import { initialClusterText, initialMemberRecords } from '../config/initial-cluster.js';
@@ -30,8 +30,8 @@ import {
 } from './survey.js';
 
 /**
- * If a member still has no leader this many election timeouts after its start, it checks whether
- * its data directory belongs to a different cluster than its peers.
+ * If a member still has no leader this many election timeouts after it started, the member checks
+ * whether its data directory and its peers belong to different clusters.
  */
 const LEADERLESS_TIMEOUTS = 5;
 
@@ -53,9 +53,9 @@ export function decideStatic(
   const members = found.answers.filter(hasCluster);
   const restored = findRestored(members, initial);
   if (restored) return { ...restored, kind: 'join', memberId };
-  // A member with a backup location may restore even with `--initial-cluster-state existing`. A
-  // member that was once added as a replacement is usually still started with that flag, even after
-  // all members have lost their data.
+  // A member with a backup location may restore a backup even if it runs with
+  // `--initial-cluster-state existing`. The reason is that a member that was added as a replacement
+  // usually keeps that flag, and so still has it after all members have lost their data.
   const mayRestore = own.restore !== undefined || (hasSeenOffer && policy.state === 'new');
   const isNew = members.every(
     ({ cluster }) => cluster.clusterId === clusterId && !isEstablished(cluster),
@@ -104,8 +104,8 @@ function findClusterOfAdded(
   answers: readonly MemberAnswer[],
   policy: StaticPolicy,
 ) {
-  // Skip the check after a repair. A repair shortens the member list, so `--initial-cluster` has
-  // more members than the list although nobody was added to it.
+  // Skip the check after a repair. A repair removes members, so `--initial-cluster` then has more
+  // members than the member list, even though no member was added to `--initial-cluster`.
   const isRepaired = (state.own.cluster.timeline?.ancestors.length ?? 0) > 0;
   if (isRepaired || addedMembers(state, policy).length === 0) return null;
   const { memberId, clusterId } = requireBootstrap(policy);
@@ -124,8 +124,8 @@ function findClusterOfAdded(
 }
 
 /**
- * Detects that this member can never have a majority, because too many peers belong to another
- * cluster.
+ * Returns an error if this member's cluster can never have a majority, because too many of the
+ * peers belong to another cluster.
  */
 function findWrongDirectory(
   { own, dataPath, runningTimeouts }: MemberState,
@@ -148,8 +148,8 @@ function findWrongDirectory(
 }
 
 /**
- * When all members have answered that they have no data, the one with the newest backup restores
- * it. Returns null if no member has a backup.
+ * When all members have answered that they have no data, the member that has the newest backup
+ * restores that backup. Returns null if no member has a backup.
  */
 function restore(own: Replica, { answers }: Survey, { members, memberId }: Bootstrap) {
   const silent = members.filter(
@@ -195,8 +195,9 @@ function findRestored(answers: readonly MemberAnswer[], { memberId, clusterId }:
 }
 
 /**
- * Throws if the answers show that this member must not start as an initial member: it was added
- * later, has started before or was removed, or the other members belong to a different cluster.
+ * Throws if the answers show that this member must not start as an initial member. That is the case
+ * if this member was added after the bootstrap, has started before, or was removed, or if the other
+ * members belong to a different cluster.
  */
 function requireNewCluster(answers: readonly MemberAnswer[], initial: Bootstrap): void {
   const { memberId, clusterId } = initial;
@@ -219,7 +220,7 @@ function requireNewCluster(answers: readonly MemberAnswer[], initial: Bootstrap)
       );
     }
     // Ignore what another cluster knows about this member, unless so many initial members belong to
-    // other clusters that the rest have no majority.
+    // other clusters that the remaining members cannot form a majority.
     if (!isSame && !isOutnumbered) continue;
     if (own) requireUnstarted(own);
     if (cluster.removedIds.includes(memberId)) {
@@ -233,7 +234,8 @@ function requireNewCluster(answers: readonly MemberAnswer[], initial: Bootstrap)
 
 /**
  * Returns an error if an initial member belongs to another cluster. The check is skipped if this
- * member's cluster is already running, because a member that starts late bootstraps nothing.
+ * member's cluster is already running, because this member is then only starting late and cannot
+ * bootstrap a second cluster.
  */
 function findOtherCluster(answers: readonly MemberAnswer[], clusterId: bigint) {
   const [other] = fromOtherClusters(clusterId, answers);
@@ -256,8 +258,9 @@ function fromOtherClusters(clusterId: bigint, answers: readonly MemberAnswer[]) 
 }
 
 /**
- * Whether so many `voters` belong to other clusters that the rest are no majority. A voter belongs
- * to another cluster if one of the answers in `others` came from its URL.
+ * Whether so many `voters` belong to other clusters that the remaining voters cannot form a
+ * majority. A voter belongs to another cluster if one of the answers in `others` came from that
+ * voter's URL.
  */
 function lacksMajority(voters: Bootstrap['members'], others: readonly MemberAnswer[]): boolean {
   const lost = voters.filter(({ peerURLs }) => others.some(({ url }) => peerURLs.includes(url)));
@@ -265,7 +268,7 @@ function lacksMajority(voters: Bootstrap['members'], others: readonly MemberAnsw
 }
 
 /**
- * Finds the cluster that this member was added to, and compares its members with
+ * Finds the cluster that this member was added to, and compares that cluster's member list with
  * `--initial-cluster`, as etcd does.
  */
 function joinExisting({ answers, gaps }: Survey, initial: Bootstrap): JoiningDecision {
@@ -280,10 +283,10 @@ function joinExisting({ answers, gaps }: Survey, initial: Bootstrap): JoiningDec
     const own = withOwnUrls(answer.cluster, initial);
     return own && describeMismatch(answer, initial) === null ? { ...answer.cluster, own } : [];
   });
-  // Each peer has listed a member with this process's URLs. Prefer a member that has never started,
-  // and so has no name yet, because a lagging peer may still list a former member with the same
-  // URLs. If another peer reports that the chosen member has already started, the check below
-  // rejects this start.
+  // Each entry of `matching` comes from a peer that lists a member (`own`) with this process's
+  // URLs. A lagging peer may still list a former member with the same URLs, so prefer a member that
+  // has never started, which is recognized by its empty name. If another peer reports that the
+  // chosen member has already started, `requireUnstarted` below throws.
   const added = matching.find(({ own }) => own.name === '') ?? matching[0];
   if (added === undefined) {
     const reason =

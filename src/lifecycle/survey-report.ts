@@ -5,14 +5,14 @@ import type { Stay } from './decision.js';
 
 const MAX_REPORTED_GAPS = 8;
 
-/** Reports the problems that surveys find, in the log and in the status of the member. */
+/** Reports the problems that surveys find. They appear in the log and in the member's status. */
 export class SurveyReport {
   /**
    * Whether the last routine survey got an answer from all addresses, and found no new problem that
    * the next survey must confirm.
    */
   isCalm = false;
-  /* The problems of the last routine survey. */
+  /* The problems that the last routine survey found. */
   #hadGaps = false;
   #undiscovered: readonly bigint[] = [];
 
@@ -43,18 +43,19 @@ export class SurveyReport {
   }
 
   /**
-   * Reports the result of a routine survey. Each member reports the problems with its own `--join`
-   * option, although they matter only at the next bootstrap. The leader also reports if it has
-   * found a second cluster (a split brain). In that case both clusters keep running, because only
-   * an operator can choose between them.
+   * Reports the result of a routine survey. Each member reports any problems with its own `--join`
+   * option, although those problems matter only at the next bootstrap. If the leader has found a
+   * second cluster (a split brain), it reports that too. Both clusters then keep running, because
+   * only an operator can choose between them.
    */
   onRoutineSurvey({ undiscovered, secondCluster }: Stay, gaps: readonly string[]): void {
     const { member, log } = this;
-    // A problem is reported only if two surveys find it, because a replica may just be starting.
+    // A problem is reported only if two consecutive surveys find it, because a replica that does
+    // not answer may still be starting.
     member.reporter.discoveryGaps = this.#hadGaps ? gaps.slice(0, MAX_REPORTED_GAPS) : [];
     this.#hadGaps = gaps.length > 0;
-    // If the survey has gaps, report no member as missing from discovery. The member may be behind
-    // one of the discovered addresses that did not answer.
+    // If some discovered addresses did not answer, do not report any member as missing from
+    // discovery. A member that seems to be missing may be at one of those addresses.
     const absent = this.#hadGaps ? [] : undiscovered;
     const lacking = absent.filter((id) => this.#undiscovered.includes(id));
     this.#undiscovered = absent;

@@ -2,21 +2,26 @@ import { asError } from '../lib/errors.js';
 import { Replica } from '../rpc/generated/raftkv.join.js';
 import type { ClusterDescription } from '../rpc/generated/raftkv.raft.js';
 
-/** The default time that a process waits for an answer. */
+/** How long a process waits by default for another process to answer a survey. */
 export const DESCRIBE_TIMEOUT_MS = 2_000;
 
-/** How a process finds the others. All calls have a time limit. */
+/** The interface through which a process finds other processes. All calls have a time limit. */
 export interface Discovery {
   /**
-   * The peer URLs of the processes, possibly including this one. The list may be outdated or
-   * incomplete.
+   * Returns the peer URLs of the discovered processes, which may include this process. The list may
+   * be outdated or incomplete.
    */
   readonly discover: () => Promise<readonly string[]>;
-  /** Rejects with the reason if there is no answer. */
+  /**
+   * Asks the process at `url` to describe itself. Rejects with the reason if there is no answer.
+   */
   readonly describe: (url: string, timeoutMs?: number) => Promise<Replica>;
 }
 
-/** A survey answer with default values only. It fills in the fields that a process does not set. */
+/**
+ * A survey answer in which every field has its default value. A process builds its own answer from
+ * this one, so that it need not set every field.
+ */
 export const NO_ANSWER = Replica.decode(Replica.encode({}));
 
 /** The answer of a process to a survey, with the URL at which the process has answered. */
@@ -36,7 +41,8 @@ export interface Survey {
   /** Like `answers`, but only for the discovered addresses. */
   readonly discovered: readonly SurveyAnswer[];
   /**
-   * The answers with the ID of this process: its own answer, and answers from copies of its data.
+   * The answers that carry the ID of this process. They come from this process itself, or from
+   * processes that run on a copy of its data.
    */
   readonly withOwnId: readonly SurveyAnswer[];
   /**
@@ -47,9 +53,10 @@ export interface Survey {
 }
 
 /**
- * Asks all discovered addresses. Never rejects.
+ * Asks the process at each discovered address to describe itself. Never rejects.
  *
- * @param known further addresses to ask. A missing answer from them does not count as a gap
+ * @param known further addresses to ask. If one of them does not answer, that is not recorded in
+ *   `gaps`
  */
 export async function survey(
   discovery: Discovery,
@@ -90,9 +97,9 @@ export function ask(urls: readonly string[], describe: Discovery['describe'], ow
 }
 
 /**
- * Whether any process has answered, which shows that the network works. Check this before checking
- * whether this machine has a new address, because the routing table shows the wrong interface while
- * a link is down.
+ * Whether any process has answered. An answer shows that the network works. Call this before
+ * checking whether this machine has a new address, because the routing table shows the wrong
+ * interface while a link is down.
  */
 export function hasAnswers({ answers, withOwnId }: Survey): boolean {
   return answers.length + withOwnId.length > 0;
@@ -132,14 +139,14 @@ export function hasLeader({ leaderId }: Replica): boolean {
 }
 
 /**
- * Whether the cluster has committed an entry. Until then it admits no replicas and has nothing to
- * lose.
+ * Whether the cluster has committed an entry. Until its first commit, a cluster admits no replicas
+ * and has no data to lose.
  */
 export function isEstablished({ members, timeline }: ClusterDescription): boolean {
   return members.some(({ name }) => name !== '') || (timeline?.id ?? 0n) !== 0n;
 }
 
-/** The URL by which a process is named and ordered. */
+/** The URL that identifies a process in messages, and that is used to sort processes. */
 export function primaryUrl({ peerURLs }: Pick<Replica, 'peerURLs'>): string {
   return peerURLs.toSorted()[0] ?? '';
 }

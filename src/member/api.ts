@@ -35,19 +35,19 @@ type Public<Part> = Pick<Part, keyof Part>;
 export type AuthApi = Public<MemberAuth>;
 
 /**
- * One member of a cluster, as the gRPC services, the HTTP pages, the metrics and an embedding
- * application use it.
+ * The interface through which the gRPC services, the HTTP pages, the metrics and an embedding
+ * application use one member of a cluster.
  *
  * A call fails with a KvError when the state machine refuses it, in which case nothing was
  * executed. A call fails with a MemberError when the member or the cluster cannot execute it;
- * errors.ts lists the codes that leave the outcome unknown.
+ * errors.ts lists the error codes for which the outcome of the call is unknown.
  *
  * While authentication is enabled, a call whose caller lacks the permission fails with
  * KV_PERMISSION_DENIED, KV_USER_EMPTY or KV_AUTH_OLD_REVISION.
  *
  * `propose`, `range` and `txn` take a callback, because they are on the hot path, and a promise
- * costs 3 to 4 % of the CPU time of a linearizable get (embedded member, 64 gets in flight).
- * Everywhere else `promised` turns them into promises.
+ * costs 3 to 4 % of the CPU time of a linearizable get (measured on an embedded member with 64 gets
+ * in flight). Callers outside the hot path wrap these methods in `promised` to get a promise.
  */
 export interface MemberApi {
   readonly memberId: bigint;
@@ -57,10 +57,11 @@ export interface MemberApi {
   /** The current Raft term, for response headers. */
   readonly term: number;
   /**
-   * The current revision of this member's store, for the headers of responses that read nothing.
+   * The current revision of this member's store. It is used in the response header when a request
+   * reads nothing from the store.
    */
   readonly revision: number;
-  /** Runs all work for clients that can take long. */
+  /** Runs all potentially long-running work that is done on behalf of clients. */
   readonly scheduler: TurnScheduler;
   readonly admission: Pick<Admission, 'refusesUnread'>;
   readonly status: StatusReporter['status'];
@@ -71,13 +72,16 @@ export interface MemberApi {
   readonly consensus: { readonly configuration: Configuration };
   /**
    * Whether this member is the leader and its state is recent. The state is recent if the member
-   * has applied everything that was committed at least an election timeout ago, and also every
-   * later entry that its followers may already know to be committed. A lease that exists on such a
-   * member cannot have expired, even if a new leader was just elected, because a new leader extends
-   * all leases by an election timeout.
+   * has applied every entry that was committed an election timeout ago or earlier, and also every
+   * later entry that its followers may already know to be committed. If a lease exists on such a
+   * member, the lease cannot have expired. This holds even if another member has just been elected
+   * leader, because a new leader extends all leases by an election timeout.
    */
   readonly isUpToDate: boolean;
-  /** Breaks down the duration of a call that has just ended. The times are clock readings (ms). */
+  /**
+   * Splits the duration of a call that has just ended into stages. `begunAt` and `endedAt` are
+   * clock readings in milliseconds.
+   */
   measureStages(call: RequestContext, begunAt: number, endedAt: number): RequestStages;
 
   /**
@@ -89,17 +93,19 @@ export interface MemberApi {
    *   `ignore_value`
    */
   readonly propose: Proposer['propose'];
-  /** Executes a range. Linearizable unless the request is serializable. */
+  /** Executes a range request. The read is linearizable unless the request sets `serializable`. */
   readonly range: Queries['range'];
   /**
-   * Reads the first part of a range in key order, about 1 MiB. Linearizable unless the request is
-   * serializable. The caller reads the next part from `nextKey` on, at the same revision.
+   * Reads the first part of a range (about 1 MiB), in key order. The read is linearizable unless
+   * the request sets `serializable`. To get the next part, the caller reads again at the same
+   * revision, starting at `nextKey`.
    */
   rangePart(request: RangeRequest, call: RequestContext): Promise<RangePart>;
   /**
-   * Executes a transaction: as a read if it has no writes, else through the log.
+   * Executes a transaction. A transaction without writes is executed as a read, and any other
+   * transaction goes through the log.
    *
-   * @param encoded the same request, for the log
+   * @param encoded the encoded form of `request`, which is written to the log
    */
   txn(request: TxnRequest, encoded: Uint8Array, call: RequestContext, done: Done<KvResult>): void;
   /** Resolves when this member has applied everything that was committed before the call. */
@@ -113,25 +119,31 @@ export interface MemberApi {
    */
   watch(request: WatchRequest, listener: WatchListener): Watch;
 
-  /** The members of the cluster, sorted by id, as this member has applied them. */
+  /**
+   * The members of the cluster, sorted by id. The list reflects the membership changes that this
+   * member has applied.
+   */
   members(): readonly MemberRecord[];
   /** The number of voters that a self-managed cluster should have, or 0 if that is not set yet. */
   readonly voterCount: number;
   /**
-   * True while this member of a self-managed cluster has started and is waiting to be promoted to a
-   * voter. Once false, it stays false.
+   * True while this member is waiting, after its start, to be promoted to a voter of a self-managed
+   * cluster. Once the value is false, it stays false.
    */
   readonly isAwaitingVote: boolean;
-  /** Calls `listener` whenever a restore into the running cluster has replaced the data. */
+  /**
+   * Calls `listener` each time the data have been replaced by restoring a backup into the running
+   * cluster.
+   */
   onRestored(listener: () => void): void;
   /**
-   * Whether a snapshot or a restore is replacing the data. Until it has finished, reads wait or
-   * fail.
+   * Whether a snapshot or a restore is replacing the data. Until the replacement has finished,
+   * reads wait or fail.
    */
   readonly isReplacingData: boolean;
   /**
-   * Opens a copy of this member's data. The member continues to serve. Rejects with MEMBER_STOPPED,
-   * or when the disk fails.
+   * Opens a copy of this member's data for a backup, while the member continues to serve requests.
+   * Rejects with MEMBER_STOPPED if the member has stopped, and also rejects if the disk fails.
    */
   openBackup(): Promise<Backup>;
   /** Rejects with KV_RESTORE_REFUSED if the uploaded backup is too large for a member. */

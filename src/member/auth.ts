@@ -6,12 +6,13 @@ import type { Clock } from '../lib/clock.js';
 import type { MemberContext } from './context.js';
 
 /**
- * Users and roles of a member. Reads the current state each time, since a snapshot may replace it.
+ * Gives access to the users and roles that a member stores. Each call reads them from the current
+ * state machine, because a snapshot may replace the state machine.
  */
 export class MemberAuth {
   /**
-   * `isBehind` remembers how far it has searched the log in this term, and the index of the last
-   * change of users and roles that it found.
+   * In these fields, `isBehind` remembers how far it has searched the log in this term, and the
+   * index of the last entry it found that changes users or roles.
    */
   #term = 0;
   #searchedIndex = 0;
@@ -37,25 +38,27 @@ export class MemberAuth {
 
   /**
    * Returns the user of a simple token, and restarts the lifetime of the token. Returns null if
-   * this member does not know the token. Another member may have issued it, so call again after a
-   * linearizable read.
+   * this member does not know the token. In that case another member may have just issued the
+   * token, so the caller should try again after a linearizable read.
    */
   userOfToken(digest: string): string | null {
     return this.tokens.userOf(digest);
   }
 
   /**
-   * Calls `listener` after each change of users and roles, in the same turn.
+   * Calls `listener` after each change to users or roles, in the same turn of the event loop as the
+   * change.
    *
-   * @returns removes the listener
+   * @returns a function that removes the listener
    */
   onChanged(listener: () => void): () => void {
     return this.tokens.listen(listener);
   }
 
   /**
-   * Whether this member is the leader and has not yet applied a change of users and roles that a
-   * follower may already have acknowledged. A linearizable read waits for that change.
+   * Whether this member is the leader and has not yet applied a change to users or roles that a
+   * follower may already have confirmed to a client. The caller can wait for that change with a
+   * linearizable read.
    *
    * This getter runs for every client request, so it remembers its progress and examines each log
    * entry at most once.
@@ -86,7 +89,7 @@ export class MemberAuth {
  */
 export const AS_ROOT: Credentials = { user: ROOT, revision: null };
 
-/** Adds the current revision of users and roles to credentials that have none. */
+/** Returns `caller`, with the current auth revision filled in if `caller` has no revision. */
 export function withRevision(auth: AuthView, caller: Credentials): Credentials {
   return caller.revision === null ? { user: caller.user, revision: auth.revision } : caller;
 }
@@ -99,17 +102,17 @@ export const MAX_TOKENS = 100_000;
 
 interface Token {
   readonly user: string;
-  /** Clock reading (ms). */
+  /** The clock reading (ms) at which the token expires. */
   readonly expiresAt: number;
 }
 
 /**
- * The simple tokens of users, by their digests. Every member receives them in the log, and expires
- * them by its own clock. As in etcd they are only in memory, so clients log in again after a
- * restart of the member.
+ * The users' simple tokens, indexed by digest. Every member receives the digests through the log,
+ * and expires the tokens by its own clock. As in etcd, the tokens are kept only in memory, so
+ * clients must log in again after the member restarts.
  *
  * Invariant: there are at most MAX_TOKENS tokens, and the order of their last use is also the order
- * in which they expire. Each token is also in the set of its user, in the same order.
+ * in which they expire. `#digestsByUser` lists the tokens of each user in that same order.
  */
 export class Tokens implements AuthListener {
   /** Least recently used first. */

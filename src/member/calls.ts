@@ -1,4 +1,4 @@
-/* What callers pass to the parts of a member, and what they get back. */
+/* The types of the arguments and results of calls to the components of a member. */
 import type { Owner } from '../admission/callers.js';
 import type { Credentials } from '../kv/auth/permissions.js';
 import type { CommandKind } from '../kv/commands.js';
@@ -23,11 +23,14 @@ export interface RequestContext extends RequestProgress {
   readonly isFlooding?: boolean;
   /** Absent if the request comes from the member itself, not from a client. */
   readonly budget?: CallBudget;
-  /** Set while the call is traced. Called with the name of each step. */
+  /** Present only while the call is being traced. It is called with the name of each step. */
   onStep?: (step: string) => void;
 }
 
-/** Where the time of a request went, in ms. The parts add up to its duration. */
+/**
+ * How long each stage of a request took, in ms. Each stage begins when the previous one ends, so
+ * the stages add up to the duration of the request.
+ */
 export interface RequestStages {
   /**
    * For a write, the time until its entry is in this member's log. This includes waiting for a
@@ -37,8 +40,8 @@ export interface RequestStages {
   /** For a write, the time until its entry is on this member's disk. */
   readonly logWriteMs?: number;
   /**
-   * For a write, the remaining time until this member knows that it is committed. For a
-   * linearizable read, the time until a majority has confirmed the leader.
+   * For a write, the time from the log write until this member knows that the entry is committed.
+   * For a linearizable read, the time until a majority has confirmed the leader.
    */
   readonly peersMs?: number;
   /**
@@ -46,7 +49,8 @@ export interface RequestStages {
    */
   readonly applyMs?: number;
   /**
-   * For a read, the time spent waiting behind other reads and unsent responses, and reading keys.
+   * For a read, the time to read the keys. It includes waiting for other reads to finish and for
+   * earlier responses to be sent.
    */
   readonly readMs?: number;
 }
@@ -58,7 +62,8 @@ export interface RequestStages {
 export type Done<T> = (error: Error | null, result?: T) => void;
 
 /**
- * The function that a part of the member calls to append its own commands. See `MemberApi.propose`.
+ * The function with which a component of the member proposes its own commands. See
+ * `MemberApi.propose`.
  */
 export type Propose = (
   kind: CommandKind,
@@ -86,13 +91,16 @@ export interface WatchRequest {
    * current one.
    */
   readonly startRevision: number;
-  /** Each event also has the previous value, if the history still has it. */
+  /**
+   * Whether each event includes the previous value of the key, if that value is still in the
+   * history.
+   */
   readonly prevKv: boolean;
   readonly noPut: boolean;
   readonly noDelete: boolean;
   /**
-   * Who created the watch. Watches of different owners take turns reading history. Absent if the
-   * member itself created the watch.
+   * The client that created the watch. Watches of different owners take turns reading the history.
+   * The field is absent if the member itself created the watch.
    */
   readonly owner?: Owner;
 }
@@ -103,8 +111,8 @@ export interface KeyChange {
   readonly isDelete: boolean;
   readonly modRevision: number;
   /**
-   * The encoded mvccpb.Event, encoded once for all watches. May only be called before `onEvents`
-   * returns.
+   * Returns the change as an encoded mvccpb.Event. The encoding is done once and shared by all
+   * watches. This method must not be called after `onEvents` has returned.
    */
   encoded(withPrevKv: boolean): Buffer;
 }
@@ -115,15 +123,16 @@ export interface KeyChange {
  */
 export interface WatchListener {
   /**
-   * Receives all matching events of one or more complete revisions, in order. A large revision
-   * arrives alone, in parts that are never empty.
+   * Receives all matching events of one or more complete revisions, in order. As an exception, a
+   * large revision is split over several calls. Each of those calls has at least one event, and has
+   * no events of other revisions.
    *
-   * @param revision for the response header: all matching events up to this revision have been
-   *   reported
-   * @param isPartial more events of `revision` follow, unless the watch ends first
-   * @returns false if the listener did not take the events because its reader is slow. The member
-   *   then buffers nothing for this watch. After `Watch.resume` it reports the same events again,
-   *   from history.
+   * @param revision the revision for the response header. All matching events up to this revision
+   *   have been reported
+   * @param isPartial whether more events of `revision` will follow, unless the watch ends first
+   * @returns false if the listener did not take the events because its client reads too slowly. The
+   *   member then buffers nothing for this watch. After `Watch.resume`, the member reads the same
+   *   events from the history and reports them again.
    */
   onEvents(events: readonly KeyChange[], revision: number, isPartial: boolean): boolean;
   /**
@@ -148,11 +157,11 @@ export interface Watch {
    * future `startRevision`.
    */
   readonly isCaughtUp: boolean;
-  /** Continues after `onEvents` has returned false. */
+  /** Resumes the delivery of events after `onEvents` has returned false. */
   resume(): void;
   /**
-   * The listener is not called after this returns. May be called twice, and from within the
-   * listener.
+   * Ends the watch. The listener is not called after this method returns. It is safe to call this
+   * method more than once, or from within the listener.
    */
   cancel(): void;
 }
@@ -164,7 +173,7 @@ export type LeaseId = bigint;
 
 export interface LeaseGranted {
   readonly id: LeaseId;
-  /** At least the minimum TTL, even if less was requested. */
+  /** The granted TTL. It is never below the minimum TTL, even if the client requested less. */
   readonly ttlSeconds: number;
   /** The store's revision, for the response header. */
   readonly revision: number;

@@ -21,9 +21,9 @@ export function requireUpToDate(used: number, understood = COMMAND_VERSION): voi
 }
 
 /**
- * Like `requireUpToDate`, and also refuses a version that is too old. Data written by 0.2.0 have
- * version 1 until the member has received the data of its cluster, and all initial members have
- * started.
+ * Like `requireUpToDate`, but also throws if the version is too old. This can happen with data
+ * written by 0.2.0. That release stores version 1 until the member has received the data of its
+ * cluster and all initial members have started.
  *
  * @throws MemberError MEMBER_OUTDATED, MEMBER_CLUSTER_OUTDATED
  */

@@ -28,17 +28,23 @@ export type KvReader = Omit<
 >;
 
 /**
- * The state that the parts of a member only read. Anything that a part may change is passed to it
- * separately.
+ * The shared state that the components of a member may read but not change. If a component needs to
+ * change something, it receives that object separately.
  */
 export interface MemberContext extends LocalContext {
   /**
    * The term, the leader and the commit index. All background loops end when `isStopped` is set.
    */
   readonly consensus: RaftStatus;
-  /** A snapshot replaces the state machine, so call this again after an `await`. */
+  /**
+   * Returns the current state machine. Call this again after each `await`, because a snapshot may
+   * have replaced the state machine.
+   */
   readonly kv: () => KvReader;
-  /** The applied member list. It is empty while the key space is empty or damaged. */
+  /**
+   * Returns the member list as of the last applied entry. The list is empty while the key space is
+   * empty or damaged.
+   */
   readonly members: () => readonly MemberRecord[];
   readonly lastApplied: () => number;
 }

@@ -19,8 +19,8 @@ export interface Environment {
   readonly disk: Disk;
   readonly transport: Transport;
   /**
-   * Sends requests to peers. Without it, the member cannot compare its incarnations and its data
-   * with theirs.
+   * Sends requests to peers. Without this client, the member cannot check its incarnations and its
+   * data against what the peers have stored.
    */
   readonly peerClient?: PeerClient;
   readonly logger: Logger;
@@ -29,13 +29,13 @@ export interface Environment {
    * campaigns until the promise resolves, and fails if the promise rejects.
    */
   readonly beforeBootstrap?: () => Promise<void>;
-  /** Called with the addresses of the peers at the start and after each change. */
+  /** Called with the addresses of the peers when the member starts, and whenever they change. */
   readonly onPeers?: (peers: readonly PeerAddress[]) => void;
   /** Called when this member has applied a change that a self-managed cluster made by itself. */
   readonly onMembershipChange?: ((change: MembershipChange) => void) | undefined;
   /**
-   * Called once, after the member has stopped because of an error. The code is MEMBER_REMOVED if it
-   * was removed from the cluster.
+   * Called once, after the member has stopped because of an error. The error's code is
+   * MEMBER_REMOVED if the member was removed from the cluster.
    */
   readonly onFailure: (error: Error) => void;
 }

@@ -8,7 +8,7 @@ import { formatId } from '../lib/ids.js';
 export class MemberError extends RaftkvError {
   /** @internal */
   constructor(
-    /** What has happened. Unlike the message, it is stable. */
+    /** Identifies the kind of error. Unlike the message, the code is stable across releases. */
     readonly code: MemberErrorCode,
     message: string,
     options?: ErrorOptions,
@@ -57,8 +57,8 @@ export type MemberErrorCode =
   /** The member has lost its data directory. It stops, or does not start. */
   | 'MEMBER_DATA_LOST'
   /**
-   * The member has no usable data until a snapshot or a restore has replaced them, for example
-   * because its key space is damaged. Other members can answer.
+   * The member has no usable data, for example because its key space is damaged. This lasts until a
+   * snapshot or a restore has replaced the data. Other members can answer the request.
    */
   | 'MEMBER_DATA_UNAVAILABLE'
   /** The key space is damaged. The member stops, and replaces the key space at its next start. */
@@ -68,9 +68,12 @@ export type MemberErrorCode =
    * stops.
    */
   | 'MEMBER_DISK_FULL'
-  /** A backup was read so slowly that it forced too much compacted history to stay on disk. */
+  /**
+   * A backup was aborted because it forced the member to keep too much compacted history on disk.
+   * Either the client read the backup too slowly, or the disk is almost full.
+   */
   | 'MEMBER_BACKUP_EXPIRED'
-  /** The data directory is a copy, or an older state of it was restored. The member stops. */
+  /** The data directory is a copy, or was restored from an older copy. The member stops. */
   | 'MEMBER_DATA_COPIED'
   /**
    * The cluster uses commands that this build does not understand. The member stops, or does not
@@ -79,11 +82,11 @@ export type MemberErrorCode =
   | 'MEMBER_OUTDATED'
   /** The cluster uses a command version that is too old for this build. */
   | 'MEMBER_CLUSTER_OUTDATED'
-  /** The cluster to join has an unexpected id, or does not respond. */
+  /** The cluster that the member tries to join has an unexpected id, or does not respond. */
   | 'MEMBER_CANNOT_JOIN'
   /** `--force-new-cluster` was refused. The member does not start, and its data are unchanged. */
   | 'MEMBER_CANNOT_REPAIR'
-  /** The cluster was repaired with the data of another member. This one stops. */
+  /** The cluster was repaired with the data of another member, so this member stops. */
   | 'MEMBER_REPLACED'
   | 'MEMBER_ID_EXISTS'
   | 'MEMBER_URL_EXISTS'

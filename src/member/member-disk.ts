@@ -42,16 +42,16 @@ export interface OpenOptions extends Pick<KvStateMachineOptions, 'requireMemory'
   readonly logger?: Logger;
   readonly tuning?: Tuning | undefined;
   /**
-   * Whether no leader will send a snapshot, even though the log names other voters. This is the
-   * case during a repair.
+   * True if this member cannot expect a snapshot from a leader, even though its log names other
+   * voters. This is the case during a repair.
    */
   readonly isAlone?: boolean;
 }
 
 /**
- * Opens the data of a member, or creates them in an empty data directory. Rejects if they are
- * damaged. Exception: if only the key space is damaged and there are other voters, a snapshot from
- * the leader can replace it.
+ * Opens the data of a member, or creates them in an empty data directory. Rejects if the data are
+ * damaged, with one exception: if only the key space is damaged and there are other voters, the
+ * call succeeds, because a snapshot from the leader can replace the key space.
  */
 export async function openMemberDisk(
   identity: Identity,
@@ -92,8 +92,8 @@ export async function openMemberDisk(
     await keySpace.open(log);
     if (keySpace.damage && isAlone) throw keySpace.damage.error;
     const { kv } = keySpace;
-    // Skip the check for a member without data, which learns the command version from its first
-    // snapshot, and for a removed member, which must report its removal instead.
+    // Skip the version check in two cases. A member without data learns the command version only
+    // from its first snapshot. A removed member must report its removal, not a version error.
     if (kv.members().length > 0 && !kv.removedMembers.has(memberId)) {
       requireSupported(kv.commandVersion, options.tuning?.commandVersion);
     }
@@ -106,7 +106,7 @@ export async function openMemberDisk(
 
 /**
  * Creates the data of a new member. If the member joins an existing cluster, `initialMembers` is
- * empty, and its key space stays empty until it receives a snapshot.
+ * empty, and the member's key space stays empty until it receives a snapshot.
  */
 function createMember(
   { memberId, clusterId, initialMembers, joinedMembers = [], firstRevision }: Identity,
@@ -170,8 +170,9 @@ export function isDamage(error: unknown): error is DamageError | DamagedStoreErr
  */
 export class KeySpace {
   /**
-   * Damage that was found or recorded before the start. Until a snapshot is installed, `kv` is
-   * empty and rejects reads, and `index` counts as applied.
+   * Damage that was found while the key space was being opened, or that an earlier run recorded.
+   * Until a snapshot is installed, `kv` is empty and rejects reads, and the log counts as applied
+   * up to `index`.
    */
   damage: { readonly error: Error; readonly index: LogIndex } | null = null;
   /** Called when a read finds damage after the start. The member must stop. */
@@ -194,15 +195,15 @@ export class KeySpace {
   ) {}
 
   /**
-   * If damage was recorded, copies the member's own database into a new one, as a snapshot. Copying
-   * verifies every record, and builds the filters and indexes of LevelDB again. This is tried
-   * before requesting a snapshot from the leader, because one read error on a shared disk could
-   * leave all members waiting for such a snapshot.
+   * If damage was recorded, writes a snapshot of the member's own database into a new database.
+   * This copying verifies every record, and builds the filters and indexes of LevelDB again. This
+   * is tried before requesting a snapshot from the leader, because one read error on a shared disk
+   * could leave all members waiting for such a snapshot.
    *
-   * @param isAlone no other member can send a snapshot. If false, a failure is not fatal and the
-   *   damage stays recorded
+   * @param isAlone true if no other member can send a snapshot. If it is false, a failed copy is
+   *   only logged, and the damage stays recorded
    * @param install switches the log to the next generation
-   * @throws DamageError when a record is damaged or missing. The database is kept
+   * @throws DamageError when a record is damaged or missing. The old database is then kept
    */
   async rewriteIfDamaged(isAlone: boolean, install: () => Promise<void>): Promise<void> {
     const found = await this.#recordedDamage();
@@ -327,8 +328,8 @@ export class KeySpace {
   }
 
   /**
-   * Called when the log has switched to the received snapshot. Returns its state machine, which the
-   * caller assigns to `kv`.
+   * Called when the log has switched to the received snapshot. Returns the state machine that is
+   * loaded from the snapshot. The caller assigns it to `kv`.
    */
   async loadSnapshot(): Promise<KvStateMachine> {
     await this.close();
@@ -375,8 +376,8 @@ export class KeySpace {
   }
 
   /**
-   * The name of the database that is not in use. Generations alternate between two names, so it
-   * belongs to both the previous and the next generation.
+   * The name of the database that is not in use. Generations alternate between two names, so the
+   * previous and the next generation both have this name.
    */
   get #otherDatabase(): string {
     return kvDatabase(this.generation + 1);
@@ -424,7 +425,8 @@ export class KeySpace {
       await view.close();
     });
     this.views.add(open);
-    // A snapshot or a restore closes the database with its views. That is not a disk failure.
+    // Installing a snapshot or restoring a backup closes the database and its views. A read that
+    // fails for this reason is not a disk failure.
     const onError = (thrown: unknown) => this.#rethrow(store === this.#store ? thrown : replaced());
     const nextChunk = async (): Promise<Buffer | null> => {
       if (open.expiry !== null) throw expired(open.expiry);
@@ -441,7 +443,10 @@ export class KeySpace {
     throw this.#report(asError(thrown));
   };
 
-  /** Returns the error for the caller of a read or write that has failed. */
+  /**
+   * Returns the error to throw for a failed read or write. If the cause is damage, the method also
+   * records the damage and calls `onDamage`.
+   */
   #report(cause: Error): Error {
     if (!isDamage(cause)) return cause;
     this.damageRecorded ??= this.disk

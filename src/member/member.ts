@@ -18,8 +18,8 @@ import { wire } from './wiring.js';
 
 export interface MemberPorts extends Environment {
   /**
-   * Called while keys are loaded, with the memory that they use so far. Throws before the heap is
-   * full.
+   * Called while the keys are being loaded, with the amount of memory that they use so far. It
+   * throws to stop the loading before the heap is full.
    */
   readonly requireMemory?: (bytes: number) => void;
   /**
@@ -33,9 +33,9 @@ export interface MemberPorts extends Environment {
  * One member of a cluster: consensus, state machine and disk. The daemon, embedded nodes and the
  * simulator all use this class.
  *
- * It starts and stops the parts that wiring.ts creates, and exposes those that other folders use.
- * Invariant: however the member ends, consensus stops first, and then all pending requests fail.
- * The disk is closed last, when the long-running tasks have ended.
+ * It starts and stops the parts that wiring.ts creates, and exposes the parts that code in other
+ * folders uses. Invariant: no matter why the member stops, consensus stops first, and then all
+ * pending requests fail. The disk is closed last, when the long-running tasks have ended.
  */
 export class Member implements MemberApi {
   readonly memberId;
@@ -44,7 +44,10 @@ export class Member implements MemberApi {
   readonly scheduler;
   readonly admission;
   readonly consensus;
-  /** The applied state. A snapshot replaces it, so call this again after an `await`. */
+  /**
+   * Returns the state machine. Installing a snapshot replaces that object, so call `kv()` again
+   * after an `await`.
+   */
   readonly kv;
   readonly members;
 
@@ -188,8 +191,8 @@ export class Member implements MemberApi {
   }
 
   /**
-   * The earlier timelines that the current timeline was created from or has replaced, starting with
-   * its parent.
+   * The IDs of the earlier timelines: those that the current timeline descends from, and those that
+   * it has replaced. The parent of the current timeline comes first.
    */
   get pastTimelines(): bigint[] {
     return timelineChain(this.kv().timeline, this.clusterId).slice(1);
@@ -204,7 +207,7 @@ export class Member implements MemberApi {
     return this.kv().revision;
   }
 
-  /** The size of the keys and their history, without what was compacted. */
+  /** The size of the keys and their history. Compacted history does not count. */
   get dataBytes(): number {
     return this.kv().bytes;
   }

@@ -1,7 +1,10 @@
 import type { MemberRecord } from '../kv/members.js';
 import { defaultRaftOptions, type RaftOptions } from '../raft/options.js';
 
-/** Which history to keep: the last `retentionMs`, or the last `retainedRevisions`. */
+/**
+ * How much history automatic compaction keeps: either the changes of the last `retentionMs`
+ * milliseconds, or the last `retainedRevisions` revisions.
+ */
 export type AutoCompaction =
   | { readonly mode: 'periodic'; readonly retentionMs: number }
   | { readonly mode: 'revision'; readonly retainedRevisions: number };
@@ -34,11 +37,14 @@ export interface Tuning {
 /** Options of a member of a self-managed cluster. */
 export interface SelfManagementOptions {
   /**
-   * The number of voters of a new cluster. In an existing cluster, a new value takes effect only
-   * once all members have it.
+   * The number of voters in a new cluster. In an existing cluster, a new value takes effect only
+   * once all members are configured with that value.
    */
   readonly voters: number;
-  /** The data directory does not outlast the process, so the member leaves when it stops. */
+  /**
+   * Whether the member leaves the cluster when it stops. This is set if the data directory is lost
+   * when the process ends.
+   */
   readonly leavesOnStop: boolean;
 }
 
@@ -46,34 +52,35 @@ export interface SelfManagementOptions {
 export interface MemberOptions {
   readonly memberId: bigint;
   readonly clusterId: bigint;
-  /** Published to the cluster after the start. */
+  /** The member publishes its name to the cluster after it has started. */
   readonly name: string;
   readonly clientURLs: readonly string[];
-  /** Members of one zone may fail together. Default: none. */
+  /** The member's failure domain. Members in the same zone may fail together. Default: none. */
   readonly zone?: string;
   /**
-   * The members of a new cluster. Empty if this member joins an existing one. Only the first start
-   * uses them.
+   * The members of a new cluster. The list is empty if this member joins an existing cluster. It is
+   * used only when the member starts for the first time.
    */
   readonly initialMembers: readonly MemberRecord[];
   /**
-   * For a member that joins: the members of the cluster, including itself. Used until the leader
-   * has sent a snapshot or entries.
+   * If this member joins an existing cluster, this lists all members of that cluster, including
+   * this one. The list is used until the leader has sent a snapshot or entries.
    */
   readonly joinedMembers?: readonly MemberRecord[];
   /**
-   * The revision at which a new cluster begins, below 2^52. Earlier ones count as compacted. Only
-   * the first start uses it, and all of `initialMembers` must use the same value. Default: 1.
+   * The revision at which a new cluster begins. It must be below 2^52, and all of `initialMembers`
+   * must use the same value. Earlier revisions count as compacted. The option is used only when the
+   * member starts for the first time. Default: 1.
    */
   readonly firstRevision?: number;
   readonly raft: RaftOptions;
   /** Maximum size of a write request. */
   readonly maxRequestBytes: number;
-  /** Lifetime of an unused simple token. Default: DEFAULT_TOKEN_TTL_MS. */
+  /** A simple auth token expires if it is unused for this long. Default: DEFAULT_TOKEN_TTL_MS. */
   readonly tokenTtlMs?: number;
   /**
-   * Maximum number of leases of a user without the role root. There is no limit if it is 0 or
-   * absent.
+   * The maximum number of leases that each user may hold. Users with the role `root` are exempt.
+   * There is no limit if the option is 0 or absent.
    */
   readonly maxLeasesPerUser?: number;
   /**
@@ -82,22 +89,25 @@ export interface MemberOptions {
    */
   readonly quotaBytes?: number;
   /**
-   * Maximum memory of the keys and leases (KvStateMachine.memoryBytes). If it is exceeded, the
-   * cluster rejects puts. Default: no limit.
+   * The maximum amount of memory that keys and leases may use (KvStateMachine.memoryBytes). If they
+   * use more, the cluster rejects puts. Default: no limit.
    */
   readonly maxMemoryBytes?: number;
   /** Rejects membership changes that could cost the cluster its majority. Default: true. */
   readonly strictReconfigCheck?: boolean;
   /** Maximum number of learners that are added manually. Default: DEFAULT_MAX_LEARNERS. */
   readonly maxLearners?: number;
-  /** By default, membership changes are only made manually. */
+  /** Lets the cluster manage its own membership. By default, all membership changes are manual. */
   readonly selfManagement?: SelfManagementOptions;
   /**
    * The disk space that is kept free for the log, for elections, and for requests that delete data
    * (disk-space.ts). Default: 0, which disables the check.
    */
   readonly reserveBytes?: number;
-  /** Logs a warning if a command takes longer to apply. Default: DEFAULT_SLOW_APPLY_MS. */
+  /**
+   * The member logs a warning if applying a command takes longer than this. Default:
+   * DEFAULT_SLOW_APPLY_MS.
+   */
   readonly slowApplyMs?: number;
   /** Automatic compaction. Default: none. */
   readonly autoCompaction?: AutoCompaction;
@@ -106,15 +116,15 @@ export interface MemberOptions {
    * its interval is null or absent.
    */
   readonly comparison?: {
-    /** Compares the current key spaces. */
+    /** The interval at which the current key spaces are compared. */
     readonly intervalMs: number | null;
-    /** Compares hashes that each member computes after a compaction. */
+    /** The interval for comparing the hashes that the members compute after a compaction. */
     readonly compactionIntervalMs: number | null;
   };
   readonly tuning?: Tuning;
 }
 
-/** The size limit is 1.5 MiB, as in etcd. */
+/** The default limit on the size of a request is 1.5 MiB, as in etcd. */
 export const defaultMemberOptions = { raft: defaultRaftOptions, maxRequestBytes: 1_572_864 };
 
 /** This default and the following ones are the same as in etcd. */
@@ -126,7 +136,7 @@ export const DEFAULT_TOKEN_TTL_MS = 300_000;
 /** The time that a request may take in addition to the time for an election, as in etcd. */
 const BASE_REQUEST_TIMEOUT_MS = 5000;
 
-/** Timeout of a request: 5 s and two election timeouts, as in etcd. */
+/** The timeout of a request is 5 s plus two election timeouts, as in etcd. */
 export function requestTimeoutMs(options: MemberOptions): number {
   return BASE_REQUEST_TIMEOUT_MS + 2 * options.raft.electionTimeoutMs;
 }

@@ -8,13 +8,13 @@ import { MemberError, stoppedError } from './errors.js';
 import type { StatusReporter } from './status/cluster-status.js';
 
 /**
- * A peer that has announced a repair goes silent while it restarts. For this many election
- * timeouts, it is assumed to be still repairing.
+ * A peer that has announced a repair does not respond while it restarts. This member assumes that
+ * the peer's repair is still in progress for this many election timeouts after the announcement.
  */
 const REPAIR_TIMEOUTS = 60;
 
 /**
- * The reason with which a member stops when it is to be restarted as the only member of a new
+ * A member stops with this error to request that it be restarted as the only member of a new
  * cluster.
  */
 export class RestartForRepair extends MemberError {
@@ -23,11 +23,14 @@ export class RestartForRepair extends MemberError {
   }
 }
 
-/** The part of `raftkv repair` that runs in a member, before it restarts as a new cluster. */
+/**
+ * The part of `raftkv repair` that runs inside a member, before that member restarts as the only
+ * member of a new cluster.
+ */
 export class Repair {
   /**
-   * A reachable peer that reports that this member was removed. While this field is set, the member
-   * refuses to repair the cluster.
+   * The id of a reachable peer according to which this member was removed from the cluster. While
+   * this field is set, this member refuses to repair the cluster.
    */
   removalKnownBy: bigint | undefined;
   /** Whether `restart` was called. */
@@ -44,7 +47,8 @@ export class Repair {
   ) {}
 
   /**
-   * Describes what repairing the cluster from this member's data would do, or why it is refused.
+   * Describes what would happen if the cluster were repaired from this member's data, or explains
+   * why the repair is refused.
    *
    * @throws MemberError MEMBER_STOPPED
    */
@@ -117,8 +121,10 @@ export class Repair {
   }
 
   /**
-   * @param survivors the other members that answer
-   * @param rival another member that repairs the cluster
+   * Decides whether this member must refuse to repair the cluster.
+   *
+   * @param survivors the status of each other member that has responded
+   * @param rival another member that is already repairing the cluster, if there is one
    */
   #judge(survivors: ReadonlyMap<bigint, MemberStatus>, rival: bigint | undefined) {
     const { memberId, name, consensus, kv } = this.context;

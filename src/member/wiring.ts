@@ -43,8 +43,8 @@ import { runWatchCatchUp } from './watches/catch-up.js';
 import { WatchHub } from './watches/hub.js';
 
 /**
- * Creates the parts of a member, and gives each what it uses. This is the only place that knows all
- * of them, so it is written as one list to be read from top to bottom.
+ * Creates the parts of a member and passes each part its dependencies. This is the only function
+ * that knows all the parts, so it is written as one list to be read from top to bottom.
  *
  * A part that uses an earlier part receives it directly. A part that uses a later part receives a
  * callback instead. None of those callbacks is called before `wire` has returned.
@@ -66,7 +66,7 @@ export function wire(
   const propose: Propose = (kind, request, call, done) =>
     proposer.propose(kind, request, call, done);
 
-  // Consensus, and what it applies
+  // Consensus, and the parts that apply committed entries
 
   const pending = new PendingProposals(random.below(2 ** 48 - 1));
   const watches = new WatchHub(kv(), {
@@ -148,10 +148,10 @@ export function wire(
 
   // Event handlers, which pass each event to the parts that need it
 
-  /** @param command the applied change of members; null after a snapshot was installed */
+  /** @param command the membership change that was applied, or null if a snapshot was installed */
   function onMembers(command: Command | null): void {
-    // The watches are closed while the key space is damaged. A snapshot replaces the damaged data,
-    // so reopen them.
+    // The watch hub is closed while the key space is damaged. A snapshot replaces the damaged data,
+    // so reopen the hub.
     if (command === null && !node.status.isStopped) watches.reopen();
     if (command === null) lessor.onReplaced();
     identity.saveTimeline();
@@ -170,7 +170,7 @@ export function wire(
     logger.info({ commandVersion: used }, 'enabled the features that all members support');
   }
 
-  /** Answers a request that a peer has forwarded to this member as leader. */
+  /** Answers a request that a peer has forwarded here because this member is the leader. */
   async function answerForwarded(
     request: ForwardedRequest['request'],
   ): Promise<ForwardedResponse['response']> {
@@ -182,7 +182,7 @@ export function wire(
     return value ? { case: 'memberChange', value } : undefined;
   }
 
-  /** Answers a question of a peer about this member. */
+  /** Answers a peer's request for information about this member. */
   async function callPeer({ originId, request }: PeerRequest): Promise<PeerResponse | null> {
     switch (request?.case) {
       case 'status': {

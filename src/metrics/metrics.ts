@@ -37,7 +37,7 @@ interface Certificate {
   readonly expiresAt: number;
 }
 
-/** Where the values come from. They are read at each request for /metrics. */
+/** The sources of the metric values. They are read at each request for /metrics. */
 export interface MetricsSources {
   readonly member: Member;
   readonly disk: DiskMeters;
@@ -51,7 +51,7 @@ export interface MetricsSources {
   /** Connections to the client port. */
   readonly connections: ConnectionBudget;
   readonly budget: MemoryBudget;
-  /** Results of /health. */
+  /** How many requests to /health have succeeded and how many have failed. */
   readonly health: { readonly successes: number; readonly failures: number };
 }
 
@@ -62,16 +62,16 @@ export interface MetricsSources {
 const LAG_TIMER_MS = 200;
 
 /**
- * The metrics of one member. They have etcd's names where etcd has them, so that dashboards and
- * alerts for etcd work.
+ * The metrics of one member. A metric that also exists in etcd has the same name as in etcd, so
+ * that dashboards and alerts written for etcd work.
  */
 export function metricsPage(sources: MetricsSources): MetricsPage {
   let registry: Promise<Registry> | undefined;
   return {
     contentType: 'text/plain; version=0.0.4; charset=utf-8',
     async text() {
-      // Read the member's metrics before any other `await`. Otherwise the metric for the memory
-      // that clients hold would include this request.
+      // Read the member's metrics before any other `await`. Otherwise raftkv_client_memory_bytes
+      // would include the memory of this request.
       const ofMember = await memberMetrics(sources);
       const ofProcess = await (registry ??= collectProcessMetrics());
       const text = withoutLagTimer(await ofProcess.metrics());
@@ -109,8 +109,8 @@ function withoutLagTimer(text: string): string {
 /** The member's metrics, without the process metrics. */
 export async function memberMetrics(sources: MetricsSources): Promise<string> {
   const { member, disk, peers, calls, backups } = sources;
-  // Start a health check, but do not wait for it, because all scrapes that waited would resume in
-  // the same turn of the event loop. The next scrape shows the result.
+  // Start a health check, but do not wait for it. If scrapes waited, they would all resume in the
+  // same turn of the event loop. The next scrape shows the result of the check.
   if (member.isLeader) void member.reporter.recentHealth();
   return formatMetrics({
     ...versionMetrics(member),
@@ -123,8 +123,8 @@ export async function memberMetrics(sources: MetricsSources): Promise<string> {
     ...callMetrics(calls),
     ...clientMetrics(sources),
     ...(backups && backupMetrics(member, backups)),
-    // This must come last. After an `await`, the metric for the memory that clients hold would
-    // include this request.
+    // This must come last, because it contains an `await`. If raftkv_client_memory_bytes were read
+    // after an `await`, it would include the memory of this request.
     ...certificateMetrics(await sources.certificates()),
   });
 }
@@ -134,7 +134,10 @@ function info(help: string, labels: Labels) {
   return gauge(help, [[labels, 1]]);
 }
 
-/** Returns null, which omits the metric, for an infinite limit or a value not measured yet. */
+/**
+ * Returns null if the value is an infinite limit or has not been measured yet. A metric with a null
+ * value is omitted.
+ */
 function ifFinite(value: number): number | null {
   return Number.isFinite(value) ? value : null;
 }
@@ -442,8 +445,8 @@ function callMetrics(calls: CallMeters): Metrics {
     all.map((meter): Series<number> => [label(meter), meter[field]]);
   const sum = (field: 'receivedBytes' | 'sentBytes') =>
     all.reduce((total, meter) => total + meter[field], 0);
-  // Include the status codes that have not occurred yet, as etcd does. If a series appeared only
-  // with its first calls, Prometheus's rate() would miss those calls.
+  // Include the status codes that have not occurred yet, as etcd does. If a series did not exist
+  // until its first calls were counted, Prometheus's rate() would miss those calls.
   const handled = all.flatMap((meter) =>
     CODE_NAMES.map((name, code): Series<number> => [
       { grpc_code: name, ...label(meter) },

@@ -18,13 +18,14 @@ const MAX_RESERVED = 512;
  */
 const MAX_PEER_CONNECTIONS = 100;
 const MAX_METRICS_CONNECTIONS = 100;
-/** Peer and metrics connections may each use this fraction of all file descriptors. */
+/** The peer port and the metrics port may each use at most this fraction of all descriptors. */
 const SMALL_PART = 1 / 16;
 
 /**
- * How many connections each kind of port may have. The limits leave at least a quarter of the file
- * descriptors, or 312 if that is less, for databases, logs and outgoing connections. A database
- * that cannot open a file stops the member, so clients must not be able to use up all descriptors.
+ * How many connections each kind of port may have. The limits leave file descriptors free for
+ * databases, logs and outgoing connections: at least 312 or a quarter of all descriptors, whichever
+ * is less. The member stops if a database cannot open a file, so clients must not be able to use up
+ * all descriptors.
  */
 export function connectionLimitsOfProcess() {
   const descriptors = descriptorLimit();
@@ -37,8 +38,9 @@ export function connectionLimitsOfProcess() {
 }
 
 /**
- * A shell command that prints the limits. The shell inherits the limit of this process. On macOS,
- * the kernel has its own limit, which may be lower.
+ * A shell command that prints two limits on file descriptors. The first is the limit of this
+ * process, which the shell inherits. The second is the limit of the macOS kernel, which may be
+ * lower.
  */
 const PRINT_LIMITS = 'ulimit -n; /usr/sbin/sysctl -n kern.maxfilesperproc';
 let limit: number | undefined;

@@ -11,8 +11,8 @@ export class DisconnectedError extends Error {}
 /** Closes the connection when the handshake fails or takes too long. */
 export async function withinTime<T>(socket: Socket, handshake: () => Promise<T>): Promise<T> {
   const timer = setTimeout(() => socket.destroy(), HANDSHAKE_MS).unref();
-  // Ignore errors here, because `read` reports them. This listener is never removed, so that later
-  // errors are not unhandled.
+  // Ignore errors here, because `read` reports them. This listener is never removed, so that a
+  // later error does not become an uncaught exception.
   socket.on('error', () => undefined);
   try {
     return await handshake();
@@ -33,7 +33,7 @@ export function send(socket: Socket, bytes: Buffer): Promise<void> {
   });
 }
 
-/** Reads exactly `size` bytes. What follows stays in the socket. @throws DisconnectedError */
+/** Reads exactly `size` bytes. Any further bytes stay in the socket. @throws DisconnectedError */
 export function read(socket: Socket, size: number): Promise<Buffer> {
   return new Promise((resolve, reject) => {
     const settle = (bytes: Buffer | null): void => {

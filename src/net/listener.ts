@@ -7,7 +7,10 @@ import { ListenError, parseEndpoint } from './urls.js';
 
 /** A listener on a port or Unix socket, with its open connections. */
 export interface Listener {
-  /** The bound port, which is a free one if the URL has port 0. It is 0 for a Unix socket. */
+  /**
+   * The bound port. If the URL has port 0, this is the port that the system has chosen. For a Unix
+   * socket, the value is 0.
+   */
   readonly port: number;
   /** Accepts no more connections. Open connections continue. */
   stop(): void;
@@ -36,8 +39,8 @@ const REASONS: Readonly<Record<string, string>> = {
 
 /**
  * Listens on `http://host:port`; `https` makes no difference here. The host may be an IP address, a
- * name, or `[::1]`. `unix://path` and `unixs://path` create a Unix socket, and replace one that no
- * process uses.
+ * name, or `[::1]`. `unix://path` and `unixs://path` create a Unix socket. If the path already has
+ * a socket that no process uses, that socket is replaced.
  * @param signal cancels the wait for DNS. The promise then rejects with the signal's reason
  * @throws ListenError if the URL is invalid, or the address is in use or does not belong to this
  *   machine.
@@ -73,16 +76,16 @@ export async function listen(
   }
   try {
     const at = path ? { path } : { host: await addressToBind(host, signal), port };
-    // Without `exclusive`, the workers of node:cluster would share the port, although each runs its
-    // own member.
+    // Without `exclusive`, the workers of node:cluster would share the port, although each worker
+    // runs its own member.
     await once(server.listen({ ...at, exclusive: true }), 'listening');
   } catch (cause) {
     signal?.throwIfAborted();
     const { code = '', message } = cause as NodeJS.ErrnoException;
     throw new ListenError(url, REASONS[code] ?? message, { cause });
   }
-  // Accepting can fail later, for example without free file descriptors. That connection is lost,
-  // but the listener continues.
+  // Accepting a connection can fail later, for example if no file descriptor is free. That
+  // connection is lost, but the listener continues.
   server.on('error', () => undefined);
   const closed = new Promise<void>((resolve) => server.once('close', resolve));
   return {
@@ -119,11 +122,12 @@ export async function assertCanListen(url: string, signal?: AbortSignal): Promis
 }
 
 /**
- * The address to bind. If a name has addresses of both families, as localhost often has, this is
- * the IPv4 address, because clients try 127.0.0.1.
+ * Returns the address to bind. If a name has both an IPv4 and an IPv6 address, as localhost often
+ * does, the IPv4 address is chosen, because clients try 127.0.0.1.
  *
- * Undefined for `0.0.0.0` and `::`, which mean both families, as in etcd. Without an address,
- * Node.js listens on both, or on IPv4 if the machine has no IPv6.
+ * Returns undefined for `0.0.0.0` and `::`. As in etcd, each of these means all IPv4 and IPv6
+ * addresses. If Node.js is given no address, it listens on both IPv4 and IPv6, or only on IPv4 if
+ * the machine has no IPv6.
  */
 export async function addressToBind(
   host: string,

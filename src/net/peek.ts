@@ -1,12 +1,12 @@
 import type { Socket } from 'node:net';
 
 /**
- * A client that has not shown its protocol after this time is disconnected. TLS and HTTP have their
- * own limits for what follows.
+ * A client is disconnected if it has not sent the bytes that identify its protocol within this
+ * time. After those bytes, the timeouts of TLS and HTTP apply.
  */
 const FIRST_BYTES_MS = 30_000;
 
-/** Reads the first bytes of a connection, and puts them back. */
+/** Passes the first `length` bytes of a connection to `onBytes` without consuming them. */
 export function peek(socket: Socket, length: number, onBytes: (bytes: Buffer) => void): void {
   const drop = (): void => {
     clearTimeout(timer);

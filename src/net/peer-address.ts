@@ -13,7 +13,7 @@ export function unmapped(address: string): string {
   return address.replace(/^::ffff:(?=\d+\.)/i, '');
 }
 
-/** The short form of an IPv6 address. Any other host stays as it is. */
+/** Converts an IPv6 address to its short form. Returns any other host unchanged. */
 export function shortHost(host: string): string {
   return isIP(host) === 6 ? new URL(`http://[${host}]`).hostname.slice(1, -1) : host;
 }

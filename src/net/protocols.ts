@@ -1,14 +1,19 @@
-/** The number of bytes to read for `detectProtocol`. No message from a peer is shorter. */
+/**
+ * The number of bytes that `detectProtocol` needs. Every message from a peer is at least this long.
+ */
 export const START_BYTES = 8;
 
-/** TLS records: an alert, or a handshake (RFC 8446, 5.1). */
+/** The types of TLS records that can begin a connection: alert and handshake (RFC 8446, 5.1). */
 const TLS_RECORDS = [0x15, 0x16];
 const TLS_MAJOR_VERSION = 3;
 const HTTP1 = /^(HTTP\/1\.|(GET|HEAD|POST|PUT|DELETE|OPTIONS) [/*h])/;
-/** A SETTINGS frame of less than 256 bytes, with which an HTTP/2 server begins. */
+/** An HTTP/2 server begins with a SETTINGS frame. This matches one of less than 256 bytes. */
 const HTTP2_SETTINGS = /^0000..0400000000/;
 
-/** Recognizes the first bytes of a connection, to explain why the other end is not a member. */
+/**
+ * Detects the protocol of a connection from its first bytes. The result is used to explain why the
+ * program at the other end is not a member.
+ */
 export function detectProtocol(start: Buffer): 'TLS' | 'HTTP/1.1' | 'HTTP/2' | null {
   const [type = 0, major, minor = Infinity, lengthHigh = Infinity] = start;
   const isRecord = TLS_RECORDS.includes(type) && major === TLS_MAJOR_VERSION;
@@ -23,8 +28,8 @@ export const ANSWERS_IN_HTTP1 =
   'program; a proxy between members must forward TCP';
 
 /**
- * The error text for a peer that closes the connection at once. A TLS port does this to a plaintext
- * connection, and a member does it to a caller that it rejects.
+ * The error text for a peer that closes the connection at once. This happens when a TLS port
+ * receives a plaintext connection, and when a member rejects the caller.
  */
 export const CLOSED_AT_ONCE =
   'the peer closed the connection without an answer; see its log: ' +
@@ -38,7 +43,10 @@ const WRONG_ANSWERS = {
     'program; a proxy between members must forward TCP',
 };
 
-/** Why an answer that begins with these bytes is not from a member. Null if that is unknown. */
+/**
+ * Explains why an answer that begins with these bytes cannot come from a member. Returns null if
+ * the protocol of the answer is not recognized.
+ */
 export function wrongAnswerReason(start: Buffer): string | null {
   const protocol = detectProtocol(start);
   return protocol && WRONG_ANSWERS[protocol];

@@ -1,6 +1,8 @@
 import { RaftkvError } from '../lib/errors.js';
 
-/** Listening on an address failed. The message is one line for the operator, with a solution. */
+/**
+ * Listening on an address failed. The one-line message tells the operator how to fix the problem.
+ */
 export class ListenError extends RaftkvError {
   readonly code = 'LISTEN_FAILED';
 
@@ -13,8 +15,8 @@ const HOST_URL = /^https?:\/\/((\[[0-9a-z:.%]+\]|[^:/?#[\]@\s]+):(\d{1,5}))\/?$/
 
 /**
  * Parses `http://host:port`, `unix://path`, or their TLS forms `https` and `unixs`. Returns null if
- * the URL is invalid. The host of a Unix socket is localhost, so its certificate must be valid for
- * that name.
+ * the URL is invalid. For a Unix socket, the returned host is `localhost`, so the server's
+ * certificate must be valid for that name.
  */
 export function parseEndpoint(url: string) {
   const path = /^unixs?:\/\/(.+)$/i.exec(url)?.[1];

@@ -8,13 +8,14 @@ import type { Raft } from './raft.js';
  */
 
 /**
- * The log on disk is compacted at the latest when its applied entries exceed this fraction of
- * maxLogBytes.
+ * The log on disk is compacted if the size of its applied entries exceeds this fraction of
+ * maxLogBytes, regardless of their number.
  */
 const DISK_PART = 1 / 4;
 /**
- * How much the log on disk keeps after a compaction, in entries and as a fraction of maxLogBytes.
- * After a restart of all members, this is enough to catch up the members that lagged slightly.
+ * After a compaction, the log on disk keeps at most this many applied entries, and their size is at
+ * most this fraction of maxLogBytes. If all members restart, these entries are enough for a
+ * slightly lagging member to catch up.
  */
 const ENTRIES_KEPT_ON_DISK = 100;
 const PART_KEPT_ON_DISK = 1 / 64;
@@ -78,7 +79,10 @@ async function cutLog(raft: Raft, persistedIndex: LogIndex): Promise<void> {
   raft.ports.logger.debug({ index, term: marker.term }, 'compacted log');
 }
 
-/** The last entry that may be deleted from disk. It is never below the marker's index. */
+/**
+ * Returns the index of the last entry that may be deleted from disk. The result is never below
+ * `log.marker.index`.
+ */
 function diskTarget({ log, lastApplied, options }: Raft, persistedIndex: LogIndex): LogIndex {
   const known = Math.min(persistedIndex, lastApplied);
   const target = Math.max(
@@ -89,19 +93,24 @@ function diskTarget({ log, lastApplied, options }: Raft, persistedIndex: LogInde
 }
 
 /**
- * The log keeps entries that a peer still needs, up to these multiples of maxLogBytes and
- * snapshotCount. A peer that lags further is sent a snapshot.
+ * The log keeps entries that a peer still needs, but at most MAX_BYTES_FOR_PEERS * maxLogBytes
+ * bytes and MAX_ENTRIES_FOR_PEERS * snapshotCount entries. A peer that lags further is sent a
+ * snapshot.
  */
 const MAX_BYTES_FOR_PEERS = 8;
 const MAX_ENTRIES_FOR_PEERS = 50;
 
-/** The last entry that may be deleted from memory. It is never below the marker's index. */
+/**
+ * Returns the index of the last entry that may be deleted from memory. The result is never below
+ * `log.marker.index`.
+ */
 function compactionTarget(raft: Raft, persistedIndex: LogIndex): LogIndex {
   const { log, options } = raft;
-  // Limit the index to lastApplied, because the state machine is ahead of lastApplied while it
-  // writes a membership change.
+  // Limit the index to lastApplied, because the state machine's own index is ahead of lastApplied
+  // while the state machine is writing a membership change.
   const known = Math.min(persistedIndex, raft.lastApplied);
-  // Keep some entries for peers that are briefly down, and in case this member becomes the leader.
+  // Keep some applied entries for peers that are briefly down. A follower keeps them too, because
+  // it may become the leader.
   let target = Math.max(
     known - options.snapshotCatchupEntries,
     log.indexBeforeLast(options.maxLogBytes / 2),
@@ -114,7 +123,7 @@ function compactionTarget(raft: Raft, persistedIndex: LogIndex): LogIndex {
   return Math.max(log.marker.index, Math.min(known, target));
 }
 
-/** For each peer that responds, the index after which it needs the log. */
+/** Yields one index for each responsive peer. The peer still needs the entries after that index. */
 function* neededByPeers(raft: Raft): Generator<LogIndex> {
   for (const marker of raft.outgoingSnapshots) yield marker.index;
   const oldest = raft.ports.clock.now() - raft.options.electionTimeoutMs;

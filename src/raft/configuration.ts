@@ -9,7 +9,10 @@ import {
   type Term,
 } from './messages.js';
 
-/** The sets of voters that must each have a majority: one, or two during a joint change (§6). */
+/**
+ * Returns the sets of voters. A decision needs a majority in each set. There are two sets during a
+ * joint change (§6), and one set otherwise.
+ */
 export function voterSets({ voters, outgoingVoters }: Configuration): (readonly MemberId[])[] {
   return outgoingVoters ? [voters, outgoingVoters] : [voters];
 }
@@ -31,8 +34,9 @@ export function hasQuorum(
 }
 
 /**
- * The highest value that a majority of each set of voters has reached, such as the highest index
- * that is on their disks.
+ * Returns the highest value that a majority of each set of voters has reached. For example, if
+ * `reached` returns the last index on a voter's disk, the result is the highest index that a quorum
+ * has stored.
  */
 export function quorumReached(
   { voters, outgoingVoters }: Configuration,
@@ -61,8 +65,9 @@ function majorityReached(
 }
 
 /**
- * Whether `to` may follow `from` in a log: it changes at most one voter, or begins or ends a joint
- * change. Every quorum of `from` then overlaps every quorum of `to` (§6, thesis 4.1).
+ * Whether the configuration `to` may follow the configuration `from` in a log. It may if it adds or
+ * removes at most one voter, or if it begins or ends a joint change. Every quorum of `from` then
+ * overlaps every quorum of `to` (§6, thesis 4.1).
  */
 export function mayFollow(from: Configuration, to: Configuration): boolean {
   if (!isWellFormed(to)) return false;
@@ -77,11 +82,14 @@ function distance(a: readonly MemberId[], b: readonly MemberId[]): number {
 }
 
 /*
- * The lone voter rule. In a cluster with one voter, the entry that adds a second voter is committed
+ * The lone voter rule: in a cluster with one voter, the entry that adds a second voter is committed
  * as soon as it is on the first voter's disk. According to the Raft thesis, both voters would have
- * to store the entry, but the second voter can only be started after it was added. The rule is safe
- * because no other member can have been leader before. Afterwards, no other member can become
- * leader without the vote of the first voter, which votes only for candidates that have the entry.
+ * to store the entry. That is impossible here, because the second voter can be started only after
+ * it has been added.
+ *
+ * The rule is safe for two reasons. Before the entry, no other member can have been leader. After
+ * the entry, another member can become leader only with the vote of the first voter, and the first
+ * voter votes only for candidates that have the entry.
  * See README.md for details.
  */
 
@@ -94,8 +102,8 @@ interface Voter {
 }
 
 /**
- * Whether this leader is a lone voter with an uncommitted entry that adds a second voter. In that
- * case its own disk counts as the majority.
+ * Whether this leader was the only voter when it appended an entry that adds a second voter, and
+ * that entry is still uncommitted. In that case, the leader's own disk counts as the majority.
  */
 export function commitsAlone({ id, log, role, commitIndex, currentTerm }: Voter): boolean {
   const change = log.configurationIndex;
@@ -108,8 +116,8 @@ export function commitsAlone({ id, log, role, commitIndex, currentTerm }: Voter)
 }
 
 /**
- * The index through which a starting member knows that its log is committed, according to the lone
- * voter rule.
+ * Called when a member starts. Returns the index through which the member's log is known to be
+ * committed according to the lone voter rule.
  */
 export function committedAlone(log: RaftLog, id: MemberId): LogIndex {
   const changes = log.changesAfter(log.marker.index);

@@ -4,7 +4,7 @@ import type { MemberId } from './messages.js';
 export interface LeaderChange {
   readonly leaderId: MemberId;
   readonly term: number;
-  /** Clock reading (ms). */
+  /** When (clock, ms) this member learned of the leader. */
   readonly at: number;
 }
 

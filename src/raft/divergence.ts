@@ -19,15 +19,15 @@ import type { Raft } from './raft.js';
  */
 
 /**
- * A member that rejects a leader stops if it finds no other leader within this many election
- * timeouts.
+ * After a member has rejected a leader because their logs have diverged, the member shuts down
+ * unless it finds another leader within this many election timeouts.
  */
 const DIVERGED_TIMEOUTS = 5;
 
 /**
  * Compares the log of a leader or candidate with the log of this member, including their compacted
- * parts. Uncommitted entries at the same index may differ without a divergence, but only if their
- * terms differ too.
+ * parts. Two different entries at the same index count as a divergence if they have the same term,
+ * or if this member has committed that index.
  *
  * @returns the first index at which the logs are known to have diverged, or null
  */
@@ -58,9 +58,9 @@ function cannotReplace(ours: EntryId, theirs: EntryId, isCommitted: boolean): bo
 }
 
 /**
- * Like findDivergence, but compares the entries that a message refers to. This also detects a
- * leader whose machine was restored together with its memory, and which therefore continues in the
- * same term.
+ * Like findDivergence, but checks the entries in an AppendEntries request and the entry at its
+ * prevLogIndex. This also detects a leader whose machine was restored from a snapshot that includes
+ * its memory. Such a leader continues in the same term.
  */
 export function findDivergentEntry(raft: Raft, args: AppendEntriesArgs): LogIndex | null {
   const { prevLogIndex: index, prevLogTerm: term, prevLogChecksum: checksum } = args;
@@ -81,9 +81,9 @@ function conflictsWithLog({ log, commitIndex }: Raft, theirs: EntryId): boolean 
 }
 
 /**
- * On a leader: whether a follower has committed an entry that this leader lacks, or has committed
- * an entry of this term without the leader's permission. Either means that the leader has lost
- * state since it sent those entries.
+ * Called on a leader. Returns true if a follower has committed an entry that this leader lacks, or
+ * an entry of the current term that the leader does not remember allowing it to commit. In both
+ * cases, the leader has lost state since it sent the entry.
  */
 export function hasForgottenCommit(leader: Raft, followerCommit: LogIndex): boolean {
   if (followerCommit <= leader.readIndex) return false;
@@ -92,11 +92,12 @@ export function hasForgottenCommit(leader: Raft, followerCommit: LogIndex): bool
 }
 
 /**
- * Whether this member must ignore the leader of `term`, which is not below currentTerm. The result
- * is remembered, because later messages from the same leader may not reveal the divergence.
+ * Whether this member must ignore the leader of `term`. The caller ensures that `term` is at least
+ * currentTerm. A rejected leader is remembered, because its later messages may not reveal the
+ * divergence.
  *
- * @param divergedAt the index at which this message shows a divergence, or null
- * @throws DivergedError, see onDivergedCluster
+ * @param divergedAt the index at which the leader's message shows a divergence, or null
+ * @throws DivergedError under the condition that is described at onDivergedCluster
  */
 export function rejectsLeader(
   raft: Raft,
@@ -117,11 +118,12 @@ export function rejectsLeader(
 }
 
 /**
- * Called for each sign that `peer` belongs to a working cluster whose log has diverged from this
- * member's log. This member does not stop at once, because it may belong to a majority that is just
- * electing its own leader.
+ * Called whenever a message shows that `peer` belongs to a working cluster whose log has diverged
+ * from this member's log. This member does not stop at once, because it may itself be part of a
+ * majority that is still electing a leader.
  *
- * @throws DivergedError if this member has had no other leader for DIVERGED_TIMEOUTS
+ * @throws DivergedError if this member has found no other leader within DIVERGED_TIMEOUTS election
+ *   timeouts
  */
 export function onDivergedCluster(raft: Raft, peer: MemberId): void {
   const now = raft.ports.clock.now();

@@ -4,20 +4,23 @@ import { CorruptRecordError } from './errors.js';
 import type { Configuration, LogEntry, LogIndex, MemberId, Term } from './messages.js';
 
 /*
- * The record format. An entry is encoded once, when it is proposed. The log on disk and
- * AppendEntries share that record:
+ * An entry is encoded into a record once, when it is proposed. The same record is written to the
+ * log on disk and sent in AppendEntries. It has this format:
  *
  *   offset  size  field
- *        0     4  payload length in bytes, big-endian
+ *        0     4  length of the content (n) in bytes, big-endian
  *        4     4  CRC-32 of everything after this field
- *        8     1  kind: 0 is a command or a no-op, 1 a configuration, 2 a joint configuration
+ *        8     1  kind: 0 = command or no-op, 1 = configuration, 2 = joint configuration
  *        9     7  index, big-endian
  *       16     8  term, big-endian
- *       24     n  payload. In a configuration it is preceded by the numbers of voters, learners
- *                 and, if joint, outgoing voters (2 bytes each), and their ids (8 bytes each)
+ *       24     n  content: the configuration, if the entry has one, followed by the payload
+ *
+ * A configuration consists of lists of member ids: the voters, the learners and, in a joint
+ * configuration, the outgoing voters. The lengths of all lists come first (2 bytes each), and are
+ * followed by the ids (8 bytes each).
  */
 
-/** Bytes of a record before its payload. */
+/** The size of the header that precedes the content of a record. */
 export const RECORD_HEADER_BYTES = 24;
 
 /**
@@ -30,13 +33,13 @@ const JOINT_CHANGE = 2;
 
 /**
  * An entry that is backed by its encoded record. It creates Buffer views on demand instead of
- * caching them, because each takes 100 bytes and the garbage collector would have to move thousands
- * of them.
+ * caching them, because each view takes 100 bytes and the garbage collector would have to move
+ * thousands of views.
  */
 class EncodedEntry implements LogEntry {
   readonly checksum: number;
   readonly sizeBytes: number;
-  /** Private, so that `assert.deepEqual` ignores where an entry is stored. */
+  /** This field is private so that `assert.deepEqual` ignores where an entry is stored. */
   readonly #memory: ArrayBufferLike;
   readonly #offset: number;
 
@@ -92,12 +95,16 @@ export function makeEntry(
 const NO_BYTES = Buffer.alloc(0);
 const pool = new BufferPool();
 
-/** A view may retain a buffer of at most this many times its own size. */
+/**
+ * A view keeps its underlying buffer alive. That buffer may be at most this many times as large as
+ * the view.
+ */
 const MAX_VIEW_OVERHEAD = 1.25;
 
 /**
- * Returns `records`, or a copy if `records` is a view that would retain a much larger buffer for as
- * long as the entries stay in the log.
+ * Returns a copy of `records` if it is a view into a much larger buffer, and `records` itself
+ * otherwise. Without the copy, the whole buffer would stay in memory for as long as the entries
+ * stay in the log.
  */
 export function detachedRecords(records: Buffer): Buffer {
   if (records.length === 0 || records.buffer.byteLength <= MAX_VIEW_OVERHEAD * records.length) {
@@ -180,7 +187,7 @@ function decodeEntry(record: Buffer, offset: number): LogEntry {
   return new EncodedEntry(index, term, configuration, record);
 }
 
-/** Reads the `count` lists of a configuration. */
+/** Reads `count` lists of member ids from an encoded configuration. */
 function decodeLists(content: Buffer, count: number, offset: number): MemberId[][] {
   let at = 2 * count;
   return Array.from({ length: count }, (_, list) => {
@@ -226,7 +233,8 @@ function writeUInt53BE(target: Buffer, value: number, offset: number): void {
 /**
  * Reads an 8-byte big-endian integer.
  *
- * @param mark subtracted from the upper 32 bits, to remove the kind byte that precedes an index
+ * @param mark a value to subtract from the upper 32 bits. It removes the kind byte, which is read
+ *   together with the 7 bytes of an index.
  */
 function readUInt53BE(source: Buffer, offset: number, mark = 0): number {
   const value = (source.readUInt32BE(offset) - mark) * TWO_TO_32 + source.readUInt32BE(offset + 4);

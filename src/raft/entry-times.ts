@@ -9,7 +9,7 @@ class IndexHistory {
   readonly #times = new Float64Array(RECORDED_STEPS);
   #count = 0;
 
-  /** @param now clock reading (ms) */
+  /** @param now the time (clock, ms) at which `index` was reached */
   add(index: LogIndex, now: number): void {
     const place = this.#count++ % RECORDED_STEPS;
     this.#indexes[place] = index;
@@ -32,7 +32,8 @@ class IndexHistory {
 
 /**
  * Records when entries passed each stage of consensus on this member. The times help to explain
- * slow requests, and cost one record for each batch of entries.
+ * slow requests. To keep the cost low, each stage records only one time for a whole batch of
+ * entries.
  */
 export class EntryTimes {
   readonly saving = new IndexHistory();

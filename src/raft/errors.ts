@@ -12,7 +12,7 @@ export class CorruptRecordError extends RaftkvError {
  */
 export class StorageError extends RaftkvError {
   readonly code = 'RAFT_STORAGE';
-  /** The only problem is that the disk is full. */
+  /** Whether the operation failed only because the disk is full. */
   readonly isFull: boolean;
 
   constructor(
@@ -47,8 +47,8 @@ export class TransferError extends RaftkvError {
 }
 
 /**
- * The state machine has closed a snapshot before it was read to its end. The leader opens another
- * one.
+ * The state machine closed a snapshot before the leader had finished reading it. The leader then
+ * opens a new snapshot.
  */
 export class SnapshotExpiredError extends RaftkvError {
   readonly code = 'RAFT_SNAPSHOT_EXPIRED';

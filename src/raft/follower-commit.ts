@@ -4,10 +4,10 @@ import type { RaftLog } from './log.js';
 import type { LogIndex, MemberId, Term } from './messages.js';
 
 /*
- * Lets a follower commit entries by itself, which is an addition to Figure 2 of the Raft paper. If
- * the leader and one follower form a majority, the leader announces the last index that is on its
- * own disk. That follower then commits what both have stored, one round trip before the leader
- * could report the commit. README.md explains why this is safe.
+ * The rules in this file let a follower commit entries by itself. They are an addition to Figure 2
+ * of the Raft paper. If the leader and one follower form a majority, the leader announces the last
+ * index that is on its own disk. That follower then commits the entries that both have stored, one
+ * round trip before the leader could report the commit. README.md explains why this is safe.
  */
 
 /** The fields of class `Raft` that these rules read. */
@@ -20,7 +20,9 @@ interface State {
   readonly leaderSavedIndex: LogIndex;
 }
 
-/** Whether this leader and `peer` are a majority, as among three voters. */
+/**
+ * Whether this leader and `peer` together form a majority, as they do if there are three voters.
+ */
 export function isMajorityWith({ id, log }: State, peer: MemberId): boolean {
   return hasQuorum(log.configuration, (voter) => voter === id || voter === peer);
 }
@@ -33,8 +35,8 @@ export function announceableIndex(leader: State, peer: MemberId, progress: Progr
   const { log, commitIndex, disk } = leader;
   const isChanging = log.configurationIndex > commitIndex || log.configuration.outgoingVoters;
   // Announcing an index has a cost, because linearizable reads must then wait for that index. So
-  // the leader announces it only to a peer on which a request or a watch may be waiting for a
-  // commit.
+  // the leader announces it to a peer only if a request or a watch on that peer may be waiting for
+  // a commit.
   if (isChanging || !progress.isAwaitingCommit || progress.mode !== 'replicate') return 0;
   if (!isMajorityWith(leader, peer)) return 0;
   // Announce only entries that were sent to the peer, to avoid flooding a peer that does not reply.
@@ -42,8 +44,8 @@ export function announceableIndex(leader: State, peer: MemberId, progress: Progr
 }
 
 /**
- * On a follower: the last entry that is on both its disk and the leader's, if that entry is from
- * the current term. Otherwise 0.
+ * Called on a follower. Returns the index of the last entry that both the follower and the leader
+ * have on disk. Returns 0 if that entry is not from the current term.
  */
 export function committedWithLeader(follower: State): LogIndex {
   const { leaderSavedIndex, disk, log, currentTerm } = follower;

@@ -2,7 +2,7 @@ import { hasQuorum } from './configuration.js';
 import type { LogIndex, MemberId } from './messages.js';
 import type { Raft } from './raft.js';
 
-/** A member that stores nothing for this many election timeouts is not healthy. */
+/** A member is not healthy if it has made no progress for this many election timeouts. */
 export const STALLED_AFTER = 1;
 /**
  * A member is not healthy if it lacks an entry that was committed at least this many election
@@ -20,18 +20,19 @@ export interface FollowerHealth {
   /** Whether the member keeps up with storing the entries that the leader sends it. */
   readonly isHealthy: boolean;
   /**
-   * How long (ms) the member has made no progress: it has not replied, or it lacks entries and has
-   * stored nothing. The time before this leader's election does not count.
+   * For how long (ms) the member has made no progress. A member makes no progress while it does not
+   * reply, or while it lacks entries and stores none of them. The time before this leader's
+   * election does not count.
    */
   readonly stalledMs: number;
-  /** How long (ms) the member has not replied at all. At most `stalledMs`. */
+  /** For how long (ms) the member has not replied at all. This never exceeds `stalledMs`. */
   readonly silentMs: number;
   /**
-   * The member has stored everything that was committed at least this many milliseconds ago.
-   * Infinity if the leader does not know yet.
+   * How far (ms) the member lags behind: it has stored every entry that was committed at least this
+   * long ago. The value is Infinity if the leader does not know the lag yet.
    */
   readonly behindMs: number;
-  /** The member has the leader's log through this index on its disk. */
+  /** The index through which the member has stored the leader's log on its disk. */
   readonly storedIndex: LogIndex;
 }
 
@@ -44,12 +45,12 @@ const UNKNOWN: FollowerHealth = {
 };
 
 /**
- * The only definition of member health (docs/decisions/0034). Only the leader can judge the health
- * of a member, including its own.
+ * This function is the only place that defines whether a member is healthy (docs/decisions/0034).
+ * Only the leader can judge health, and it also judges its own.
  *
- * Replies to heartbeats are not enough, because a member whose disk hangs sends them too. While
- * nothing is written, such a member looks healthy. To be sure, call `appendEmptyEntry`, and wait
- * until `storedIndex` has reached that entry.
+ * Replies to heartbeats do not prove that a member is healthy, because a member whose disk hangs
+ * sends them too. As long as no entries are written, such a member looks healthy. To rule out a
+ * hung disk, call `appendEmptyEntry`, and wait until `storedIndex` has reached the new entry.
  */
 export function judgeHealth(raft: Raft, id: MemberId): FollowerHealth {
   if (raft.role !== 'leader') return UNKNOWN;

@@ -6,8 +6,8 @@ export interface IncomingInstall {
   readonly marker: SnapshotMarker;
   readonly incoming: IncomingSnapshot;
   /**
-   * Resumes the transfer, which waits for the installation. Called after the snapshot was
-   * installed, or when the member stops.
+   * Resumes the task that received the snapshot and is waiting for it to be installed. This
+   * function is called after the installation, or when the member stops.
    */
   readonly installed: () => void;
 }

@@ -3,8 +3,9 @@ import { TransferError } from './errors.js';
 import type { Configuration, LogIndex, MemberId, Term } from './messages.js';
 
 /*
- * State that only a leader keeps: the "volatile state on leaders" of Figure 2, and the reads and
- * leadership transfer in progress. The class `Raft` in raft.ts owns the instances.
+ * This file holds the state that only a leader keeps: the "volatile state on leaders" of Figure 2,
+ * the pending reads, and any leadership transfer that is in progress. Instances of these classes
+ * belong to the class `Raft` in raft.ts.
  */
 
 /**
@@ -20,18 +21,20 @@ export class Progress {
    */
   matchIndex: LogIndex = 0;
   /**
-   * As in etcd's raft. `probe`: nextIndex is a guess, so one message is sent at a time.
-   * `replicate`: the logs match up to nextIndex, so several messages are sent without waiting for
-   * replies. `snapshot`: the peer needs entries that were compacted, and gets a snapshot.
+   * The modes are the same as in etcd's raft library:
+   * - `probe`: nextIndex is a guess, so one message is sent at a time.
+   * - `replicate`: the logs match up to nextIndex, so several messages are sent without waiting for
+   *   replies.
+   * - `snapshot`: the peer needs entries that were compacted, so it is sent a snapshot.
    */
   mode: 'probe' | 'replicate' | 'snapshot' = 'probe';
   /**
-   * The peer's state machine is damaged. It stores entries, but cannot lead until it has installed
-   * a snapshot.
+   * Whether the peer's state machine is damaged. Such a peer still stores entries, but cannot lead
+   * until it has installed a snapshot.
    */
   needsSnapshot = false;
   isSendingSnapshot = false;
-  /** The number of AppendEntries requests with entries that have no reply yet. */
+  /** The number of unanswered AppendEntries requests, not counting those that carry no entries. */
   inflight = 0;
   /** When (clock, ms) the peer last replied in this term. Used by the quorum check. */
   lastAckAt: number;
@@ -43,8 +46,7 @@ export class Progress {
   /** When (clock, ms) a message with entries or a snapshot chunk last went unanswered. */
   lostAt = -Infinity;
   /**
-   * The latest time (clock, ms) for which the peer is known to have stored everything that was
-   * committed by then.
+   * The peer is known to have stored every entry that was committed up to this time (clock, ms).
    */
   caughtUpAt = -Infinity;
   /**
@@ -54,32 +56,33 @@ export class Progress {
   #goal: LogIndex = 0;
   #goalAt = -Infinity;
   /**
-   * When (clock, ms) the last heartbeat was sent. A message with entries does not replace a
-   * heartbeat, because it may take a long time on a slow link.
+   * When (clock, ms) the last heartbeat was sent. A message with entries does not count as a
+   * heartbeat, because such a message may take a long time to arrive over a slow link.
    */
   heartbeatAt = -Infinity;
   /**
-   * When (clock, ms) the leader sent the latest message that the peer has accepted. Unlike
-   * lastAckAt, this time does not look recent when the leader reads an old reply late.
+   * When (clock, ms) the leader sent the latest message that the peer has accepted. If the leader
+   * reads a reply after a long delay, lastAckAt becomes recent although the reply is old. This
+   * field avoids that problem by recording the time of sending.
    */
   acceptedAt = -Infinity;
   /** Highest confirmation round that the peer has replied to: see ReadRounds. */
   ackedRound = 0;
   /**
-   * The peer has been told that it may commit through this index. The index never exceeds that of
+   * The highest index that the leader has allowed the peer to commit. It never exceeds the index of
    * the last entry that was sent to the peer.
    */
   sentCommitIndex: LogIndex = 0;
   /**
-   * A client of the peer waits until the peer has applied this index. So the leader informs the
-   * peer at once of each commit up to this index.
+   * The highest index that a client is waiting for the peer to apply. The leader informs the peer
+   * at once of each commit up to this index.
    */
   awaitedCommitIndex: LogIndex = 0;
   /** Whether clients are watching keys on the peer, according to its latest reply. */
   isWatched = false;
   /**
-   * Whether the peer has accepted a LogSummary. A lost message resets the flag, because the next
-   * message may reach a different process with different data.
+   * Whether the peer has accepted a LogSummary. The flag is reset when a message is lost, because
+   * the peer may have restarted with different data by the time the next message arrives.
    */
   isLogCompared = false;
 
@@ -92,7 +95,7 @@ export class Progress {
   /** When (clock, ms) the leader stops sending the log to a removed peer. */
   leaveDeadline = Infinity;
 
-  /** @param maxInflight limit of `inflight` in the state `replicate` */
+  /** @param maxInflight the maximum value of `inflight` in the mode `replicate` */
   constructor(
     nextIndex: LogIndex,
     now: number,
@@ -102,7 +105,7 @@ export class Progress {
     this.lastAckAt = this.advancedAt = now;
   }
 
-  /** Whether no more entries may be sent until the peer replies. */
+  /** Whether the leader must wait for a reply before it sends more entries to the peer. */
   get isPaused(): boolean {
     if (this.mode === 'snapshot') return true;
     return this.inflight >= (this.mode === 'probe' ? 1 : this.maxInflight);
@@ -121,7 +124,7 @@ export class Progress {
     return this.isWatched || this.sentCommitIndex < this.awaitedCommitIndex;
   }
 
-  /** Makes the leader inform the peer at once of commits through `index`. */
+  /** Makes the leader notify the peer immediately whenever an entry up to `index` is committed. */
   awaitCommit(index: LogIndex): void {
     this.awaitedCommitIndex = Math.max(this.awaitedCommitIndex, index);
   }
@@ -135,7 +138,7 @@ export class Progress {
     this.nextIndex = Math.max(this.nextIndex, this.matchIndex + 1);
   }
 
-  /** Called after each reply that has confirmed `matchIndex`. */
+  /** Updates `caughtUpAt`. Called after each successful reply to AppendEntries. */
   trackCatchUp(commitIndex: LogIndex): void {
     if (this.matchIndex < this.#goal) return;
     this.caughtUpAt = this.matchIndex >= commitIndex ? this.lastAckAt : this.#goalAt;
@@ -188,8 +191,8 @@ export function trackMembers(
 }
 
 /**
- * Whether a removed peer has replied with a higher term. That happens when the peer has started
- * elections. Such a term does not depose the leader (thesis 4.2.3).
+ * Whether a removed peer has replied with a higher term. That happens if the peer has started
+ * elections of its own. The leader does not step down because of such a term (thesis 4.2.3).
  */
 export function isHigherTermOfRemovedPeer(
   {
@@ -203,16 +206,20 @@ export function isHigherTermOfRemovedPeer(
 }
 
 /**
- * The maximum number of confirmation rounds, or of a follower's ReadIndex requests, in flight at
- * once. Reads that arrive while the limit is reached share the next round.
+ * A leader has at most this many confirmation rounds in flight, and a follower has at most this
+ * many ReadIndex requests in flight. Reads that arrive while the limit is reached share the next
+ * round or request.
  */
 export const MAX_READ_ROUNDS = 4;
-/** Limits the reads per round, because they all complete in one turn of the event loop. */
+/**
+ * The number of reads per round is limited, because all reads of a round complete in the same turn
+ * of the event loop.
+ */
 export const MAX_READS_PER_ROUND = 20_000;
 
 /**
- * Called with the index that the read must wait for, or with null when no majority confirmed the
- * leader.
+ * Called with the index that the read must wait for, or with null if this member's leadership was
+ * not confirmed by a majority.
  */
 export type ReadIndexDone = (readIndex: LogIndex | null) => void;
 
@@ -223,13 +230,13 @@ interface Round {
 }
 
 /**
- * The linearizable reads of a leader (ReadIndex, thesis 6.4). One confirmation round serves all
- * waiting reads. The round records `Raft.readIndex`, and is complete when a majority has replied to
- * messages that were sent after it began. Each AppendEntries carries the number of the latest
- * round.
+ * Tracks the linearizable reads of a leader (ReadIndex, thesis 6.4). In a confirmation round, the
+ * leader checks that it is still the leader, and one round serves all waiting reads. A round
+ * records `Raft.readIndex` when it begins. It is complete when a majority has replied to messages
+ * that were sent after it began. Each AppendEntries carries the number of the latest round.
  */
 export class ReadRounds {
-  /** The latest round since this member became leader. */
+  /** The number of the latest round. The count restarts each time this member becomes leader. */
   current = 0;
   readonly #inFlight: Round[] = [];
 
@@ -241,12 +248,15 @@ export class ReadRounds {
     return this.#inFlight.length < MAX_READ_ROUNDS;
   }
 
-  /** Begins a round. The caller sends its number to every peer. */
+  /** Begins a round. The caller must then send the round's number to every peer. */
   begin(readIndex: LogIndex, done: ReadIndexDone): void {
     this.#inFlight.push({ number: ++this.current, readIndex, done });
   }
 
-  /** Called when a majority has replied to messages of round `confirmed` or later. */
+  /**
+   * Completes all rounds up to the number `confirmed`. Called when a majority has replied to
+   * messages that carry this round number or a higher one.
+   */
   confirm(confirmed: number): void {
     while (this.#inFlight[0] && this.#inFlight[0].number <= confirmed) {
       const round = this.#inFlight.shift();
@@ -262,7 +272,7 @@ export class ReadRounds {
 
 interface ActiveTransfer {
   readonly target: MemberId;
-  /** When (clock, ms) the transfer is aborted. */
+  /** The transfer is aborted if it has not finished by this time (clock, ms). */
   readonly deadline: number;
   isTimeoutNowSent: boolean;
   readonly settle: (error: Error | null) => void;

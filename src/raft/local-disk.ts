@@ -23,15 +23,18 @@ export class LocalDisk {
   /** Highest index whose write has begun. Invariant: savedIndex <= savingIndex <= log.lastIndex. */
   savingIndex: LogIndex;
   /**
-   * The log on disk begins after this index. Invariant: log.marker.index <= markerIndex <=
-   * lastApplied.
+   * The log on disk begins after this index.
+   * Invariant: log.marker.index <= markerIndex <= lastApplied.
    */
   markerIndex: LogIndex;
 
   #lastSave: Promise<void> = Promise.resolve();
   /** The start times (clock, ms) of the writes in flight. */
   readonly #savesSince: number[] = [];
-  /** How many writes of term and vote have begun, and how many have completed. */
+  /**
+   * These two fields count the writes of the term and the vote: the writes that have begun, and the
+   * writes that have completed.
+   */
   #hardStates = 0;
   #savedHardStates = 0;
 
@@ -62,8 +65,8 @@ export class LocalDisk {
   }
 
   /**
-   * Returns null if term, vote and the log through `index` are on disk. Otherwise returns a promise
-   * that resolves when the latest write completes.
+   * Returns null if the term, the vote, and all entries through `index` are on disk. Otherwise
+   * returns a promise that resolves when the latest write completes.
    */
   untilSaved(index: LogIndex): Promise<void> | null {
     return this.savedIndex >= index && this.#savedHardStates === this.#hardStates
@@ -71,24 +74,26 @@ export class LocalDisk {
       : this.#lastSave;
   }
 
-  /** Like `untilSaved`, but waits only for term and vote. */
+  /** Like `untilSaved`, but waits only for the term and the vote. */
   untilHardStateSaved(): Promise<void> | null {
     return this.untilSaved(0);
   }
 
-  /** How long (ms) the oldest incomplete write has taken so far, or 0. */
+  /**
+   * How long (ms) the oldest incomplete write has taken so far, or 0 if no write is in progress.
+   */
   get stallMs(): number {
     const [since] = this.#savesSince;
     return since === undefined ? 0 : this.owner.ports.clock.now() - since;
   }
 
-  /** Called when the entries from `index` on were deleted from the log. */
+  /** Called after the entry at `index` and all later entries were deleted from the log. */
   onTruncated(index: LogIndex): void {
     this.savedIndex = Math.min(this.savedIndex, index - 1);
     this.savingIndex = Math.min(this.savingIndex, index - 1);
   }
 
-  /** Called when a snapshot through `index` was installed. */
+  /** Called after a snapshot that covers the entries through `index` was installed. */
   onRestarted(index: LogIndex, keepFollowing: boolean): void {
     this.markerIndex = index;
     this.savedIndex = keepFollowing ? Math.max(this.savedIndex, index) : index;

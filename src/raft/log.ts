@@ -14,8 +14,10 @@ import {
 export class RaftLog {
   #entries: LogEntry[] = [];
   /**
-   * The byte position at which the marker ends, followed by the position at which each entry ends.
-   * Positions count all bytes appended since the log was opened.
+   * Byte positions, used to compute the size of a range of entries. Element 0 is the position at
+   * which the first entry starts, and each further element is the position at which an entry ends.
+   * A position is the number of bytes that had been appended up to that point since the log was
+   * opened.
    */
   #ends: number[] = [0];
   #marker: SnapshotMarker;
@@ -24,7 +26,7 @@ export class RaftLog {
    * before the deletion can be recognized.
    */
   #epoch = 0;
-  /** The entries that change the configuration, ascending. */
+  /** The entries that change the configuration, in log order. */
   #changes: LogEntry[] = [];
   /** See `LogSummary.termHistory`. This list may lack the oldest terms, but has no gaps. */
   #termHistory: EntryId[];
@@ -37,7 +39,10 @@ export class RaftLog {
     for (const entry of entries) this.append(entry);
   }
 
-  /** The entry before the first one. Its index and term are known, but not its payload. */
+  /**
+   * Describes the entry just before the first entry of this log. The index and term of that entry
+   * are known, but its payload is not.
+   */
   get marker(): SnapshotMarker {
     return this.#marker;
   }
@@ -68,7 +73,7 @@ export class RaftLog {
     return this.#endAt(through) - this.#endAt(after);
   }
 
-  /** The lowest index such that the entries after it take at most `bytes`. */
+  /** Returns the lowest index for which the total size of all later entries is at most `bytes`. */
   indexBeforeLast(bytes: number): LogIndex {
     const start = this.#endAt(this.lastIndex) - bytes;
     let low = this.#marker.index;
@@ -102,7 +107,7 @@ export class RaftLog {
     );
   }
 
-  /** The entries after `index` that change the configuration, ascending. */
+  /** Returns the configuration changes that come after `index`, in log order. */
   changesAfter(index: LogIndex): readonly LogEntry[] {
     return this.#changes.filter((change) => change.index > index);
   }
@@ -118,7 +123,7 @@ export class RaftLog {
     return entry;
   }
 
-  /** Null when `index` is before the marker or after the end. */
+  /** Returns null if `index` is before the marker or after the last entry. */
   termAt(index: LogIndex): Term | null {
     if (index === this.#marker.index) return this.#marker.term;
     return this.#entries[index - this.firstIndex]?.term ?? null;
@@ -136,7 +141,7 @@ export class RaftLog {
     return { lastIndex, termHistory: termHistory.slice(-MAX_TERM_HISTORY) };
   }
 
-  /** Returns the marker for a snapshot through `index`. The log must contain that index. */
+  /** Returns the marker for a snapshot that ends at `index`. The log must contain that index. */
   markerAt(index: LogIndex): SnapshotMarker {
     const { termHistory } = this.summary(index);
     const configuration = this.configurationAt(index);
@@ -175,7 +180,7 @@ export class RaftLog {
     return hasOnlyStart && entry.payload.length > 0;
   }
 
-  /** Deletes the entries from `index` on. */
+  /** Deletes the entry at `index` and all later entries. */
   truncateFrom(index: LogIndex): void {
     if (index <= this.#marker.index) {
       throw new InvariantError(
@@ -206,14 +211,15 @@ export class RaftLog {
     return this.#entries.slice(start, end);
   }
 
-  /** Returns the entries from `from` through `through`, inclusive. */
+  /** Returns the entries in the index range [`from`, `through`]. */
   between(from: LogIndex, through: LogIndex): LogEntry[] {
     return this.#entries.slice(from - this.firstIndex, through - this.firstIndex + 1);
   }
 
   /**
-   * Returns the last index up to `index` whose term is at most `term`. If another log has `term` at
-   * `index`, the two logs cannot match after the returned index.
+   * Returns the index of the last entry at or before `index` whose term is at most `term`. If the
+   * entry at `index` in another log has the term `term`, the two logs cannot match after the
+   * returned index.
    */
   lastIndexWithTermAtMost(index: LogIndex, term: Term): LogIndex {
     let candidate = Math.min(index, this.lastIndex);

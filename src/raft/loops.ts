@@ -18,14 +18,15 @@ import { startElection } from './rpc/request-vote.js';
 import { continueTransfer, transferToBestPeer } from './rpc/timeout-now.js';
 
 /*
- * The three long-running loops of consensus, and the work at the end of a turn of the event loop.
- * Everything else runs in the task of one RPC (rpc/).
+ * This file contains the three long-running loops of consensus, and the work that is done at the
+ * end of a turn of the event loop. All other work runs in tasks that each handle one RPC (see
+ * rpc/).
  */
 
 /**
- * When the leader measures how long it has waited for its disk, it subtracts this fraction of the
- * time in which the event loop was busy, because a write cannot complete while the event loop is
- * busy. This keeps a throttled CPU from being mistaken for a hung disk.
+ * When the leader measures how long it has waited for its disk, it does not count this fraction of
+ * the time during which the event loop was busy. A write cannot complete while the event loop is
+ * busy, so without the discount a throttled CPU could be mistaken for a hung disk.
  */
 const BUSY_DISCOUNT = 0.8;
 
@@ -74,8 +75,9 @@ function checkElectionTimeout(raft: Raft): void {
 }
 
 /**
- * Learners and members that await their first snapshot never start an election. They must still
- * forget a silent leader, so that clients and other replicas can see that they have no leader.
+ * A member never starts an election if it is a learner or is still waiting for its first snapshot.
+ * It must nevertheless forget a leader that has gone silent, so that clients and other replicas can
+ * see that this member has no leader.
  */
 function forgetSilentLeader(raft: Raft): void {
   if (raft.leaderId === null) return;
@@ -98,15 +100,15 @@ async function checkLeaderProcess(raft: Raft, leader: MemberId): Promise<void> {
 }
 
 /**
- * While this member is the leader, this loop sends heartbeats, steps down when no majority replies
- * (thesis 6.2), and transfers leadership when the local disk does not respond. On every member, it
- * expires requests that have waited too long for a leader.
+ * While this member is the leader, this loop sends heartbeats. It also makes the leader step down
+ * when no majority replies (thesis 6.2), and transfers leadership when the local disk does not
+ * respond. On every member, the loop fails the requests that have waited too long for a leader.
  */
 export async function runHeartbeat(raft: Raft): Promise<void> {
   const { clock } = raft.ports;
-  // How long the local disk has stored nothing while the other members have committed without it.
-  // Time in which the others commit nothing either does not count, because if all disks are slow,
-  // another leader would be no better.
+  // For how long the local disk has stored nothing although the other members have committed
+  // entries that it lacks. The time counts only while the other members are ahead, because if all
+  // disks are slow, another leader would be no better.
   let diskWaitMs = 0;
   while (!raft.stopped) {
     const asleepSince = clock.now();
@@ -223,9 +225,9 @@ async function installPending(raft: Raft): Promise<void> {
 }
 
 /**
- * Group commit. Runs once at the end of each turn of the event loop in which requests arrived. On
- * the leader, the requests share one log write, one AppendEntries per peer and one confirmation
- * round. On a follower, they share the messages to the leader.
+ * Implements group commit. This function runs once at the end of each turn of the event loop in
+ * which requests arrived. On the leader, those requests share one log write, one AppendEntries per
+ * peer and one confirmation round. On a follower, they are sent to the leader in batches.
  */
 export function endTurn(raft: Raft): void {
   if (raft.role === 'leader') {
@@ -240,8 +242,8 @@ function endLeaderTurn(raft: Raft): void {
   if (stepDownIfRemoved(raft)) return;
   completeJointChange(raft);
   appendWaiting(raft);
-  // Send to the peers before writing locally, because a commit waits for their disks. The leader
-  // counts itself when its own write is complete.
+  // Send the entries to the peers before writing them locally, because a commit has to wait for the
+  // peers' disks. The leader counts itself towards the majority once its own write is complete.
   for (const peer of raft.progress.keys()) replicateTo(raft, peer);
   raft.disk.saveLog();
   beginReadRound(raft);

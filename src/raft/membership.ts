@@ -6,17 +6,20 @@ import { bestSuccessor, sendTimeoutNow } from './rpc/timeout-now.js';
 
 /*
  * Membership changes. A configuration is a log entry, and takes effect as soon as it is appended.
- * The quorums of two consecutive configurations overlap, which makes this safe under these rules:
+ * This is safe because the quorums of two consecutive configurations overlap, provided that the
+ * following rules are kept:
  *
  *   1. A configuration is appended only after the previous one was committed.
- *   2. A leader first commits an entry of its own term. Otherwise two leaders could each append a
- *      different change and overwrite the other's, and their majorities might not overlap.
- *   3. A change adds or removes at most one voter (thesis 4.1). Or it is a joint change (§6), which
- *      takes two entries: one with both sets of voters, and one with the new set.
+ *   2. A leader commits an entry of its own term before it appends a change. Otherwise two leaders
+ *      could append different changes whose majorities do not overlap, and one leader could
+ *      overwrite the other's change.
+ *   3. A change either adds or removes at most one voter (thesis 4.1), or is a joint change (§6). A
+ *      joint change takes two entries: one with the old and the new voters, and one with only the
+ *      new voters.
  *   4. When an entry is deleted from the log, the configuration before it takes effect again.
  *
- * README.md explains why. Adding the second voter of a cluster is an exception: see
- * configuration.ts.
+ * README.md explains these rules. The entry that adds the second voter of a cluster is committed
+ * under a special rule: see configuration.ts.
  */
 
 /** Why a change was not appended. */
@@ -77,8 +80,9 @@ export function dropRemovedPeers(raft: Raft): void {
 
 /**
  * A leader that is removed or demoted to a learner remains leader until that change is committed,
- * but no longer counts itself towards a majority (thesis 4.2.2). It then sends the commit index to
- * the peers, asks one of them to start an election, and steps down.
+ * but no longer counts itself towards a majority (thesis 4.2.2). Once the change is committed, the
+ * leader sends the commit index to the peers, asks one of them to start an election, and steps
+ * down.
  *
  * @returns whether this member has stepped down
  */

@@ -23,8 +23,8 @@ export interface LogEntry {
   readonly index: LogIndex;
   readonly term: Term;
   /**
-   * The command for the state machine. Empty for the no-op of a new leader (§8), and for the end of
-   * a joint change.
+   * The command for the state machine. It is empty in the no-op entry of a new leader (§8), and in
+   * the entry that ends a joint change.
    */
   readonly payload: Buffer;
   /**
@@ -36,16 +36,16 @@ export interface LogEntry {
   /** The CRC-32 in the record. Signed, so that V8 stores it without allocating. */
   readonly checksum: number;
   /**
-   * The location of the record in memory. Reading these fields is cheaper than reading `record` and
-   * `payload`, which create a view on each access. Other entries share the memory, so it must not
-   * be modified or transferred.
+   * The location of the record in memory. Reading `memory`, `offset` and `sizeBytes` is cheaper
+   * than reading `record` or `payload`, because each access to those two creates a view. Other
+   * entries share the memory, so it must not be modified or transferred.
    */
   readonly memory: ArrayBufferLike;
   readonly offset: number;
   readonly sizeBytes: number;
 }
 
-/** Must be on disk before a member sends a vote or an acknowledgement (§5.1). */
+/** The state that must be on disk before a member sends a vote or an acknowledgement (§5.1). */
 export interface HardState {
   readonly currentTerm: Term;
   readonly votedFor: MemberId | null;
@@ -58,16 +58,16 @@ export interface Configuration {
   /** Learners receive the log, but do not count towards any majority (thesis 4.2.1). */
   readonly learners: readonly MemberId[];
   /**
-   * The voters before a joint change (§6). Present only during that change, when each decision also
-   * needs a majority of these voters. Each of them also appears in `voters` or in `learners`,
-   * depending on its role after the change.
+   * The voters before a joint change (§6). This list is present only during the joint change, when
+   * each decision also needs a majority of these voters. Each of these voters also appears in
+   * `voters` or in `learners`, depending on its role after the change.
    */
   readonly outgoingVoters?: readonly MemberId[];
 }
 
 /**
- * Reads a configuration from a message or a record, in which an absent list is decoded as an empty
- * one.
+ * Builds a Configuration from a decoded message or record. The decoder returns an empty list for an
+ * absent `outgoingVoters`, so an empty `outgoingVoters` is left out of the result.
  */
 export function configurationFrom({
   voters,
@@ -104,7 +104,10 @@ function isAscending(ids: readonly MemberId[]): boolean {
   return ids.every((id, at) => id > (ids[at - 1] ?? 0n));
 }
 
-/** Start of the log: the state machine has stored everything through `index` (§7). */
+/**
+ * Marks the start of the log. The state machine has stored the effects of all entries through
+ * `index` (§7).
+ */
 export interface SnapshotMarker {
   readonly index: LogIndex;
   readonly term: Term;
@@ -116,12 +119,12 @@ export interface SnapshotMarker {
 }
 
 /**
- * The maximum number of entries in the term history. Each term that had a leader contributes up to
- * two.
+ * The maximum number of entries in `LogSummary.termHistory`. That list has up to two entries for
+ * each term that had a leader.
  */
 export const MAX_TERM_HISTORY = 64;
 
-// The messages of proto/raft.proto, as consensus uses them.
+// The messages of proto/raft.proto, in the form in which the consensus code uses them.
 export type AppendEntriesArgs = Omit<wire.AppendEntriesArgs, 'records'> & {
   readonly entries: readonly LogEntry[];
 };
@@ -150,14 +153,16 @@ export type Role = 'follower' | 'preCandidate' | 'candidate' | 'leader';
 
 /**
  * The largest plausible jump between terms. Each election raises the term by one, so even at a
- * thousand elections per second, a member would have to be absent for fifty days to miss this many.
+ * thousand elections per second, a member would have to be absent for fifty days to miss this many
+ * terms.
  */
 export const MAX_TERM_LEAP = 2 ** 32;
 
 /**
  * Rejects a `term` that is more than MAX_TERM_LEAP ahead of `ownTerm`.
  *
- * @param ownTerm the receiver's term for a request, or the request's term for a reply
+ * @param ownTerm When a request is checked, this is the receiver's current term. When a reply is
+ *   checked, it is the term of the request that the reply answers.
  * @throws MalformedMessageError
  */
 export function checkTerm(term: Term, ownTerm: Term): void {

@@ -84,12 +84,15 @@ export class RaftNode {
     await abandonTransfer(this.#raft);
   }
 
-  /** Stops at once: sends nothing more, and fails the waiting requests. `stop` must follow. */
+  /**
+   * Stops consensus at once. The member sends nothing more, and the waiting requests fail. The
+   * caller must still call `stop` afterwards.
+   */
   halt(): void {
     this.#raft.stop();
   }
 
-  /** Like `halt`, but for an error, which is passed to `RaftPorts.onFailure`. */
+  /** Stops consensus as `halt` does, and passes `error` to `RaftPorts.onFailure`. */
   fail(error: unknown): void {
     this.#raft.fail(error);
   }
@@ -103,8 +106,8 @@ export class RaftNode {
   }
 
   /**
-   * Runs `task`. Until it has succeeded, the member starts no election and makes the requests of
-   * its peers wait.
+   * Runs `task`. Until the task has succeeded, the member starts no election, and requests from its
+   * peers have to wait.
    */
   async abstainDuring(task: () => Promise<unknown>): Promise<void> {
     this.#raft.isParticipating = false;
@@ -130,9 +133,12 @@ export class RaftNode {
 
   /**
    * Calls `done` with an index that covers every write acknowledged before this call, or with null
-   * if no leader confirmed the read in time. The index may not be committed yet, and a later leader
-   * may have a shorter log. The caller can therefore also stop waiting once an entry of a later
-   * term is applied, because all those writes come before such an entry.
+   * if no leader confirmed the read in time.
+   *
+   * The caller then waits until that index is applied. However, the index might not be committed
+   * yet, and the log of a later leader might end before it. The caller may therefore also stop
+   * waiting once an entry of a later term is applied, because all the acknowledged writes come
+   * before such an entry.
    */
   readIndex(deadline: number, done: WaitingRead['done']): void {
     this.#raft.waiting.addRead({ deadline, done });
@@ -142,8 +148,8 @@ export class RaftNode {
 
   /**
    * Called at startup if the state machine's data is damaged. The member applies nothing until a
-   * snapshot from the leader has replaced that data. Its log is intact, so it still votes and
-   * stores entries. If it is the leader, it transfers leadership.
+   * snapshot from the leader has replaced that data. The member's log is intact, so the member
+   * still votes and stores entries. If it is the leader, it transfers leadership.
    */
   requestSnapshot(): void {
     this.#raft.neededSnapshot ??= this.#raft.ports.stateMachine.lastApplied;
@@ -158,7 +164,8 @@ export class RaftNode {
   }
 
   /**
-   * On the leader: appends an entry without a command, to learn which members store it.
+   * On the leader: appends an entry without a command, so that the caller can find out which
+   * members are able to store entries.
    *
    * @returns the index of the entry, or null if this member is not accepting proposals
    */
@@ -178,9 +185,9 @@ export class RaftNode {
   }
 
   /**
-   * Resolves when this member is no longer the leader. Rejects with TransferError if this member is
-   * not the leader, or if the target cannot lead or does not take over in time. The default target
-   * is the most up-to-date voter.
+   * Transfers leadership to `target`, and resolves when this member is no longer the leader.
+   * Rejects with TransferError if this member is not the leader, or if the target cannot lead or
+   * does not take over in time. The default target is the most up-to-date voter.
    */
   transferLeadership(target?: MemberId): Promise<void> {
     return new Promise((resolve, reject) => {
@@ -207,10 +214,13 @@ export class PeerReceiver implements PeerHandler {
   readonly forwardRequest = (args: ForwardedRequest) => this.#answer(answerForwardRequest, args);
 
   /**
-   * If the member has stopped, resolves to null so that no reply is sent. A MalformedMessageError
-   * is the sender's fault, and is passed on to the transport. It is thrown only before the message
-   * changes anything, because code that changes the state runs in Raft.guard. Every other error
-   * stops the member.
+   * Runs the handler of an RPC. If the member has stopped, resolves to null so that no reply is
+   * sent.
+   *
+   * A MalformedMessageError is the sender's fault, and is passed on to the transport. Every other
+   * error stops the member. A MalformedMessageError reaches this method only if the message has not
+   * changed the state yet, because code that changes the state runs in Raft.guard, which catches
+   * all errors.
    */
   async #answer<Args extends { readonly term: Term }, Reply>(
     answer: (raft: Raft, args: Args) => Promise<Reply | null>,

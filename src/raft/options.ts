@@ -11,7 +11,7 @@ export interface RaftOptions {
   readonly pollIntervalMs: number;
   /** Elections begin with a pre-vote (thesis 9.6). */
   readonly preVote: boolean;
-  /** Number of applied entries after which the log is compacted. */
+  /** The log is compacted each time this many more entries have been applied. */
   readonly snapshotCount: number;
   /** Number of applied entries that compaction keeps in memory for a follower that is down. */
   readonly snapshotCatchupEntries: number;
@@ -30,7 +30,10 @@ export interface RaftOptions {
    * `maxLogBytes`.
    */
   readonly maxUncommittedBytes: number;
-  /** Number of messages with entries that are sent to a peer without waiting for a reply. */
+  /**
+   * Maximum number of AppendEntries requests that may be in flight to one peer. Requests without
+   * entries do not count.
+   */
   readonly maxInflightAppends: number;
   /** Maximum number of entries that are applied in one turn of the event loop. */
   readonly maxApplyBatch: number;

@@ -22,7 +22,10 @@ export function checkLeader({ currentTerm, leaderId }: Raft, term: Term, sender:
   );
 }
 
-/** Checks the entries that the log lacks. Call this only if the log matches at prevLogIndex. */
+/**
+ * Checks the entries of `args` that are not in this member's log yet. Call this only if the log
+ * matches the leader's log at prevLogIndex.
+ */
 export function checkNewEntries(raft: Raft, args: AppendEntriesArgs): void {
   const { log, ports } = raft;
   let before: Configuration | null = null;

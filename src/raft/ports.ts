@@ -28,7 +28,7 @@ import type {
 /** Everything a RaftStore holds. */
 export interface Loaded {
   readonly hardState: HardState;
-  /** Where the log begins. Index 0, term 0 before the first compaction. */
+  /** Where the log begins. Before the first compaction, the marker's index and term are both 0. */
   readonly snapshot: SnapshotMarker;
   /** All entries after `snapshot.index`, without a gap. */
   readonly entries: readonly LogEntry[];
@@ -42,8 +42,8 @@ export interface Change {
 }
 
 /**
- * Stores log, term and vote (§5.1, thesis 3.8). Calls take effect in order, and may share one
- * synced write.
+ * Stores the log, the term and the vote (§5.1, thesis 3.8). Calls take effect in order. Several
+ * calls may be combined into one synced disk write.
  */
 export interface RaftStore {
   /** Called once, at startup. Rejects if the data is damaged. */
@@ -51,20 +51,20 @@ export interface RaftStore {
   /** Resolves once `change` is on disk. If it rejects with StorageError, the member must stop. */
   save(change: Change): Promise<void>;
   /**
-   * Deletes the entries through `marker.index`, which the state machine has durably applied.
-   * Resolves when that is on disk.
+   * Deletes the entries through `marker.index`. The state machine must already have applied them
+   * durably. Resolves when the deletion is on disk.
    */
   compact(marker: SnapshotMarker): Promise<void>;
   /**
-   * Atomically switches to the most recently received snapshot. After a restart, the state machine
-   * has the snapshot's data and the log starts at `marker`. With `keepFollowing`, the entries after
-   * the marker are kept. Otherwise the log is empty.
+   * Atomically switches to the most recently received snapshot. If the member restarts after this
+   * call, the state machine has the snapshot's data and the log starts at `marker`. If
+   * `keepFollowing` is set, the entries after the marker are kept. Otherwise the log is empty.
    */
   install(marker: SnapshotMarker, keepFollowing: boolean): Promise<void>;
   close(): Promise<void>;
 }
 
-/** A consistent copy of the state machine that is sent to a follower. */
+/** A consistent copy of the state machine's data, to be sent to a follower. */
 export interface OutgoingSnapshot {
   readonly marker: SnapshotMarker;
   /** Resolves to the next chunk, which is at most about 1 MiB, or to null after the last one. */
@@ -72,7 +72,7 @@ export interface OutgoingSnapshot {
   close(): Promise<void>;
 }
 
-/** A snapshot that is being received. It has no effect before RaftStore.install. */
+/** A snapshot that is being received. It has no effect until RaftStore.install is called. */
 export interface IncomingSnapshot {
   write(data: Buffer): Promise<void>;
   /**
@@ -89,18 +89,18 @@ export interface StateMachine {
   /** The index of the last entry that had already been applied when the member started. */
   readonly lastApplied: LogIndex;
   /**
-   * Whether clients are watching for changes. Any entry may affect them, so this member must learn
-   * of commits at once.
+   * Whether clients are watching for changes. If so, this member must learn of each commit at once,
+   * because any entry may affect a watch.
    */
   readonly isWatched: boolean;
   /**
-   * Applies consecutive committed entries. Consensus continues meanwhile. If it rejects, the member
-   * stops.
+   * Applies consecutive committed entries. Consensus keeps running while they are applied. If the
+   * returned promise rejects, the member stops.
    */
   apply(entries: readonly LogEntry[]): void | Promise<void>;
   /**
-   * Checks a proposal from the member `origin`. Returns the payload to append, which may carry
-   * fewer permissions than the original.
+   * Checks a proposal from the member `origin`. Returns the payload to append. The command in that
+   * payload may run with fewer permissions than the proposal claimed.
    * @throws MalformedMessageError if the payload cannot be decoded, or `origin` may not propose it
    */
   admitProposal(payload: Buffer, origin: MemberId): Buffer;
@@ -112,7 +112,12 @@ export interface StateMachine {
   checkEntry(entry: LogEntry, before: Configuration): void;
   /** Makes all applied entries durable. Resolves to the index and term of the last one. */
   persist(): Promise<{ readonly index: LogIndex; readonly term: number }>;
-  /** @param configurationAt the configuration as of an index, for the snapshot's marker */
+  /**
+   * Opens a snapshot to send to a follower.
+   *
+   * @param configurationAt returns the configuration that is in effect at a given index. It is used
+   *   to build the snapshot's marker.
+   */
   openSnapshot(configurationAt: (index: LogIndex) => Configuration): Promise<OutgoingSnapshot>;
   receiveSnapshot(marker: SnapshotMarker): Promise<IncomingSnapshot>;
   /** Switches the state machine to the snapshot's data. Called after RaftStore.install. */
@@ -123,12 +128,12 @@ export interface StateMachine {
  * Sends RPCs to a peer. Each method resolves to the reply, however late it arrives, or to null if
  * no reply will come because the connection has closed or the peer does not respond. The methods
  * never reject. Messages may arrive late or out of order, but a request arrives at most once.
- * Forwarded proposals rely on that.
+ * Otherwise a forwarded proposal could be appended twice.
  */
 export interface Transport extends PeerSender {
   /**
-   * Whether the process of `peer` has exited, which means that its machine responds but nothing
-   * listens at its peer URLs.
+   * Whether the process of `peer` has exited. This is assumed if the peer's machine responds, but
+   * nothing listens at the peer's URLs.
    */
   isDown(peer: MemberId): Promise<boolean>;
 }
@@ -147,7 +152,7 @@ export interface PeerHandler {
   forwardRequest(args: ForwardedRequest): Promise<ForwardedResponse | null>;
 }
 
-/** The methods of PeerHandler, each with the receiving peer as its first parameter. */
+/** The methods of PeerHandler, each with an extra first parameter: the peer to send the RPC to. */
 type PeerSender = {
   [Rpc in keyof PeerHandler]: (
     peer: MemberId,
@@ -163,22 +168,23 @@ export interface RaftPorts {
   readonly transport: Transport;
   readonly stateMachine: StateMachine;
   /**
-   * Answers requests that other members forward, while this member is leader. Resolves to undefined
-   * when it cannot answer now.
+   * Called on the leader to answer a request that another member has forwarded. Resolves to
+   * undefined if the request cannot be answered now.
    */
   readonly onForwardedRequest?: (
     request: ForwardedRequest['request'],
   ) => Promise<ForwardedResponse['response']>;
   readonly logger: Logger;
   /**
-   * Called whenever this member learns that the log of `peer` has diverged, provided that this
-   * member has a leader.
+   * Called whenever this member learns that the log of `peer` has diverged from its own log. It is
+   * called only while this member is the leader or follows a leader.
    */
   readonly onDivergence?: (peer: MemberId) => void;
   /** Called whenever a different configuration takes effect. */
   readonly onConfiguration?: () => void;
   /**
-   * Called once, when the disk has failed or an invariant does not hold. The member has stopped.
+   * Called once, when the disk has failed or an invariant does not hold. The member has already
+   * stopped at that point.
    */
   readonly onFailure: (error: Error) => void;
 }

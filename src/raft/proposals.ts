@@ -1,10 +1,10 @@
 import { NotLeaderError, OverloadedError } from './errors.js';
 import type { Raft } from './raft.js';
 
-/** Why this member cannot append proposals now, or null. */
+/** Returns the reason why this member cannot append proposals now, or null if it can. */
 export function proposalRefusal(raft: Raft): Error | null {
   // A leader that is no longer a voter is about to step down. It accepts no proposals, because its
-  // successor might not receive their entries.
+  // successor might not receive the resulting entries.
   if (raft.role !== 'leader' || raft.transfer.active || !raft.isVoter) {
     return new NotLeaderError('this member does not accept proposals now');
   }
@@ -16,7 +16,7 @@ export function proposalRefusal(raft: Raft): Error | null {
   );
 }
 
-/** Leader: appends the waiting proposals. */
+/** On the leader: appends the waiting proposals to the log. */
 export function appendWaiting(raft: Raft): void {
   for (const proposal of raft.waiting.takeProposals()) {
     const refusal = proposalRefusal(raft);

@@ -31,8 +31,8 @@ import type { Loaded, RaftPorts } from './ports.js';
 import { WaitingRequests } from './waiting-requests.js';
 
 /**
- * The consensus state of one member: the State box of Figure 2, in the paper's order, and the Rules
- * for Servers.
+ * The consensus state of one member. The fields follow the "State" box in Figure 2 of the Raft
+ * paper, in the same order. The methods implement the "Rules for Servers" box.
  *
  * Every method is synchronous, so one turn of the event loop acts as the lock. An `await` releases
  * the lock. Code that resumes after an `await` must therefore check term and role again, which it
@@ -47,14 +47,14 @@ export class Raft {
    * down within a term.
    */
   votedFor: MemberId | null;
-  /** Entries after the last snapshot. The first index is 1; index 0 is the empty log. */
+  /** Entries after the last snapshot. Indexes start at 1, and an empty log has the last index 0. */
   readonly log: RaftLog;
 
   // Volatile state on every member.
   role: Role = 'follower';
   /**
-   * The leader of currentTerm, or null if it is not known. It may have been deposed in the
-   * meantime.
+   * The leader of currentTerm, or null if it is not known. That leader may have been deposed
+   * without this member knowing.
    */
   leaderId: MemberId | null = null;
   /**
@@ -74,18 +74,21 @@ export class Raft {
   /** Highest index applied to the state machine. Only the applier changes it. */
   lastApplied: LogIndex;
   /**
-   * Set while the state machine's data is damaged. A snapshot through this index or later must
-   * replace the data.
+   * Set while the state machine's data is damaged. The data must be replaced by a snapshot that
+   * includes at least the entries through this index.
    */
   neededSnapshot: LogIndex | null = null;
   /** Tracks how much of the persistent state is on this member's disk. */
   readonly disk: LocalDisk;
   /**
-   * When (clock, ms) the member last heard from a leader, granted a vote or started an election.
-   * runElection polls this value instead of using a timer.
+   * The time (in ms, from `ports.clock`) at which the member last heard from a leader, granted a
+   * vote or started an election. runElection polls this value instead of using a timer.
    */
   lastHeardFromLeader: number;
-  /** When (clock, ms) runElection last checked whether the process of a silent leader has ended. */
+  /**
+   * The time (in ms, from `ports.clock`) at which runElection last checked whether the process of a
+   * silent leader has ended.
+   */
   leaderCheckedAt = -Infinity;
   /**
    * How long (ms) the member waits without a leader before it starts an election. Chosen at random
@@ -100,18 +103,21 @@ export class Raft {
   /** A snapshot that is being received. */
   incomingTransfer: IncomingTransfer | null = null;
   /**
-   * True while a chunk is being written. A repeated chunk that arrives meanwhile is answered with
-   * the current offset.
+   * True while a snapshot chunk is being written. If the leader resends a chunk meanwhile, the
+   * member only replies with the offset that it expects next.
    */
   isReceivingSnapshot = false;
-  /** Settles when the latest chunk was written or discarded. */
+  /** Settles when the latest snapshot chunk has been written or discarded. */
   chunkWrite: Promise<void> = Promise.resolve();
 
-  /** The latest leader that this member has rejected because their logs have diverged. */
+  /**
+   * The latest leader that this member has rejected because that leader's log has diverged from
+   * this member's log.
+   */
   divergedLeader: { readonly term: Term; readonly leaderId: MemberId } | null = null;
   /**
-   * When (clock, ms) this member learned of a diverged cluster. Reset to null when this member has
-   * a leader again.
+   * The time (in ms, from `ports.clock`) at which this member learned of a cluster whose log has
+   * diverged from its own. Reset to null when this member has a leader again.
    */
   divergedSince: number | null = null;
 
@@ -121,8 +127,8 @@ export class Raft {
   // Volatile state on a leader, rebuilt after each election.
   readonly progress = new Map<MemberId, Progress>();
   /**
-   * Snapshots that are being sent. Compaction keeps the entries after them, which those peers need
-   * next.
+   * The snapshots that are being sent to peers. Compaction keeps the entries that follow each
+   * snapshot, because the receiving peer needs those entries next.
    */
   readonly outgoingSnapshots = new Set<SnapshotMarker>();
   /**
@@ -133,29 +139,33 @@ export class Raft {
   readonly readRounds = new ReadRounds();
   readonly transfer = new LeadershipTransfer();
   /**
-   * A message with the new commit index is about to be sent to the peers: see announceCommitIndex.
+   * Whether a message with the new commit index is about to be sent to the peers: see
+   * announceCommitIndex.
    */
   isCommitMessageDue = false;
 
   isCompacting = false;
 
-  /** Proposals and reads of this member's clients that wait for the leader. */
+  /**
+   * The proposals and reads that are waiting for the leader. They come from this member's clients.
+   */
   readonly waiting = new WaitingRequests();
   /** The number of ReadIndex requests to the leader that are in flight. */
   openReadIndexRequests = 0;
   /**
-   * The requests to the leader that are in flight. Each function cancels the wait for one reply.
+   * Holds one function for each request to the leader that is in flight. Calling the function
+   * cancels the wait for the reply.
    */
   readonly #leaderRequests = new Set<() => void>();
 
   /**
-   * Notified when commitIndex or disk.savedIndex grows, when a snapshot is ready to install, and at
-   * stop.
+   * Notified when commitIndex or disk.savedIndex grows, when a snapshot is ready to install, and
+   * when consensus stops.
    */
   readonly commitAdvanced = new Condition();
-  /** Notified when lastApplied grows, and at stop. */
+  /** Notified when lastApplied grows, and when consensus stops. */
   readonly applied = new Condition();
-  /** Notified when role, term or leader change, and at stop. */
+  /** Notified when the role, the term or the leader changes, and when consensus stops. */
   readonly leadershipChanged = new Condition();
 
   readonly counts = new RaftCounts();
@@ -165,7 +175,7 @@ export class Raft {
    * RaftNode.abstainDuring.
    */
   isParticipating = true;
-  /** Notified when isParticipating becomes true, and at stop. */
+  /** Notified when isParticipating becomes true, and when consensus stops. */
   readonly participating = new Condition();
   stopped = false;
   /** The error that stopped the member, or null. */
@@ -208,9 +218,9 @@ export class Raft {
   }
 
   /**
-   * Whether this member may start an election. Every voter may. So may a former voter, as long as
-   * it does not know that the entry that removed or demoted it is committed, because it may have
-   * the only complete log. In that case its own vote does not count (thesis 4.2.2).
+   * Whether this member may start an election. Every voter may. A voter that was removed or demoted
+   * may also start one until it learns that this change is committed, because it might be the only
+   * member with a complete log. Its own vote does not count in such an election (thesis 4.2.2).
    */
   get mayCampaign(): boolean {
     if (this.isVoter) return true;
@@ -218,7 +228,7 @@ export class Raft {
     return change > this.commitIndex && hasVote(this.log.configurationAt(change - 1), this.id);
   }
 
-  /** The member has joined the cluster and has not received its first snapshot yet. */
+  /** Whether the member has joined the cluster but has not received its first snapshot yet. */
   get isAwaitingFirstSnapshot(): boolean {
     return this.configuration.voters.length === 0;
   }
@@ -239,16 +249,16 @@ export class Raft {
   }
 
   /**
-   * On a leader: the highest index that any member can have committed in currentTerm. Linearizable
-   * reads wait until this index is applied.
+   * On a leader: the highest index that any member could have committed so far in currentTerm.
+   * Linearizable reads wait until this index is applied.
    */
   get readIndex(): LogIndex {
     return Math.max(this.commitIndex, this.announcedIndex);
   }
 
   /**
-   * Whether committed but unapplied entries fill the log. Accepting more entries would exhaust
-   * memory.
+   * Whether committed but unapplied entries have reached `maxLogBytes`. If so, accepting more
+   * entries could exhaust memory.
    */
   get isApplyingTooSlowly(): boolean {
     return this.log.bytesBetween(this.lastApplied, this.commitIndex) >= this.options.maxLogBytes;
@@ -270,7 +280,7 @@ export class Raft {
     return true;
   }
 
-  /** Called for each message of the leader of `term`, which is not below currentTerm. */
+  /** Called for each message from the leader of `term`. `term` must be at least currentTerm. */
   followLeader(term: Term, leaderId: MemberId): void {
     this.check(
       !(term === this.currentTerm && this.leaderId !== null && this.leaderId !== leaderId),
@@ -302,15 +312,17 @@ export class Raft {
     this.#startCampaign('preCandidate');
   }
 
-  /** Votes for itself in a new term. The vote counts once it is on disk. */
+  /**
+   * Starts a new term in which this member votes for itself. The vote counts once it is on disk.
+   */
   becomeCandidate(): void {
     this.#beginTerm(this.currentTerm + 1, this.id);
     this.#startCampaign('candidate');
   }
 
   /**
-   * Called when a majority has voted for this member. The no-op entry lets it commit the entries of
-   * earlier terms at once (§8).
+   * Called when a majority has voted for this member. The new leader appends a no-op entry, which
+   * lets it commit the entries of earlier terms at once (§8).
    */
   becomeLeader(): void {
     this.check(
@@ -337,7 +349,7 @@ export class Raft {
   }
 
   /**
-   * Whether this leader knows of every entry that was committed an election timeout ago or earlier.
+   * Whether this leader knows of every entry that was committed at least one election timeout ago.
    * `hasFreshQuorum` does not prove this, because a process that resumes after a suspension reads
    * old replies as if they had just arrived.
    */
@@ -347,8 +359,9 @@ export class Raft {
   }
 
   /**
-   * Whether, for a majority of the voters, the field `time` of their Progress is within the last
-   * election timeout.
+   * Whether a majority of the voters have a timestamp that lies within the last election timeout.
+   *
+   * @param time the name of the Progress field that holds the timestamp
    */
   #hasRecentQuorum(time: 'lastAckAt' | 'acceptedAt'): boolean {
     const oldest = this.ports.clock.now() - this.options.electionTimeoutMs;
@@ -381,8 +394,8 @@ export class Raft {
   }
 
   /**
-   * Resolves to the leader's reply, or to null if the term ends first, because that leader may have
-   * become unreachable.
+   * Resolves to the leader's reply, or to null if the current term ends first. The wait ends with
+   * the term because the old leader may have become unreachable.
    */
   replyInTerm<Reply>(reply: Promise<Reply | null>): Promise<Reply | null> {
     return new Promise((resolve) => {
@@ -438,7 +451,12 @@ export class Raft {
     }
   }
 
-  /** @param index on a follower, must not exceed the last entry known to match the leader's log */
+  /**
+   * Raises commitIndex to `index`, if that is higher.
+   *
+   * @param index On a follower, this must not exceed the index of the last entry that is known to
+   *   match the leader's log.
+   */
   raiseCommitIndex(index: LogIndex): void {
     if (index <= this.commitIndex) return;
     this.check(
@@ -481,8 +499,8 @@ export class Raft {
   }
 
   /**
-   * Called after a snapshot was installed: the log starts at `marker` (§7), and is empty unless
-   * `keepFollowing` is set.
+   * Called after a snapshot was installed. Makes the log start at `marker` (§7). The entries after
+   * the marker are kept only if `keepFollowing` is set.
    */
   restartLogAt(marker: SnapshotMarker, keepFollowing: boolean): void {
     this.log.restartAt(marker, keepFollowing);
@@ -529,8 +547,8 @@ export class Raft {
   // Errors and shutdown.
 
   /**
-   * Runs code that changes the state. If it throws, the state may be inconsistent and the member
-   * stops.
+   * Runs code that changes the state. If that code throws, the member stops, because the state may
+   * be inconsistent.
    */
   guard<T>(decide: () => T): T | undefined {
     try {
@@ -546,7 +564,7 @@ export class Raft {
     task().catch((error: unknown) => this.fail(error));
   }
 
-  /** @throws InvariantError unless `holds`. */
+  /** @throws InvariantError if `holds` is false */
   check(holds: boolean, message: () => string): void {
     if (!holds) throw new InvariantError(message());
   }
@@ -596,9 +614,9 @@ export class Raft {
 
   #onConfiguration(): void {
     if (this.role === 'leader') trackMembers(this, this.log.lastIndex, this.ports.clock.now());
-    // Make sure that all peers are told as soon as this change is committed. A client may have
-    // requested the change through any member, and a new member may ask any member about the
-    // change.
+    // Make sure that all peers are told as soon as this change is committed. Any of them may need
+    // to know, because a client may have requested the change through any member, and a newly added
+    // member may ask any member about the change.
     for (const progress of this.progress.values()) progress.awaitCommit(this.log.lastIndex);
     const { voters, learners, outgoingVoters } = this.configuration;
     this.ports.logger.info(
@@ -627,9 +645,10 @@ export class Raft {
 export const HEARTBEATS_BEFORE_ELECTION = 3;
 
 /**
- * How much of the first election timeout counts as already elapsed when the member starts. With
- * pre-vote an early election does no harm, and it lets a new cluster elect its leader sooner, as in
- * etcd. A single voter does not wait at all.
+ * How much of the first election timeout counts as already elapsed when the member starts. As in
+ * etcd, this head start lets a new cluster elect its leader sooner. It applies only if pre-vote is
+ * enabled, because an early election then does no harm. A member that is the only voter does not
+ * wait at all.
  */
 function headStartMs(
   { preVote, electionTimeoutMs, heartbeatIntervalMs }: RaftOptions,

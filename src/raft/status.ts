@@ -11,7 +11,7 @@ import { bestSuccessor } from './rpc/timeout-now.js';
 /** What the leader knows about one peer. */
 export type FollowerStatus = Readonly<Pick<Progress, 'matchIndex' | 'lastAckAt' | 'needsSnapshot'>>;
 
-/** The entries after the last snapshot, committed or not. */
+/** A view of the log entries that follow the last snapshot, including uncommitted ones. */
 export type LogView = Pick<
   RaftLog,
   | 'firstIndex'
@@ -26,10 +26,10 @@ export type LogView = Pick<
 >;
 
 /**
- * The read-only view of consensus for code outside this folder.
+ * A read-only view of the Raft state, for code outside this folder.
  *
- * It is a live view and not a copy, so that a request can consult it without allocating. Values
- * that are read in the same turn of the event loop are consistent with each other. After an
+ * It is a live view and not a copy, so that a request can consult it without allocating memory.
+ * Values that are read in the same turn of the event loop are consistent with each other. After an
  * `await`, read them again.
  */
 export class RaftStatus {
@@ -52,7 +52,10 @@ export class RaftStatus {
     return this.#raft.role === 'leader';
   }
 
-  /** The leader of `term`, or null if it is not known. It may have been deposed in the meantime. */
+  /**
+   * The leader of the current term, or null if this member knows of none. That leader may have been
+   * deposed since this member last heard from it.
+   */
   get leaderId(): MemberId | null {
     return this.#raft.leaderId;
   }
@@ -62,9 +65,9 @@ export class RaftStatus {
   }
 
   /**
-   * On the leader: the highest index that any member can have committed in this term. It can exceed
-   * `commitIndex`, because a follower may commit an entry before the leader does
-   * (follower-commit.ts).
+   * On the leader, this is an upper bound on the index that any member has committed in this term.
+   * It can exceed `commitIndex`, because a follower may commit an entry before the leader does (see
+   * follower-commit.ts).
    */
   get readIndex(): LogIndex {
     return this.#raft.readIndex;
@@ -82,7 +85,7 @@ export class RaftStatus {
     return this.#raft.stopped;
   }
 
-  /** Whether an error has stopped consensus. */
+  /** Whether Raft has stopped on this member because of an error. */
   get hasFailed(): boolean {
     return this.#raft.failure !== null;
   }
@@ -98,8 +101,8 @@ export class RaftStatus {
   }
 
   /**
-   * Whether this member is a voter. During a joint change, both the old and the new voters count,
-   * as they do for `otherVoters`.
+   * Whether this member is a voter. During a joint configuration change, a member counts as a voter
+   * if it votes in the old or in the new configuration. The same applies to `otherVoters`.
    */
   get isVoter(): boolean {
     return this.#raft.isVoter;
@@ -135,35 +138,39 @@ export class RaftStatus {
     return this.#raft.entryTimes;
   }
 
-  /** Whether this member leads, or has heard from a leader within an election timeout. */
+  /**
+   * Whether this member is the leader or has heard from a leader within the last election timeout.
+   */
   hasActiveLeader(): boolean {
     return this.#raft.hasActiveLeader();
   }
 
   /**
-   * Whether an entry of `term` is committed. Only then does a leader know of all committed entries.
+   * Whether an entry of the current term has been committed. Until that happens, a new leader may
+   * not know which of the earlier entries are committed.
    */
   hasCommittedInTerm(): boolean {
     return this.#raft.hasCommittedInTerm();
   }
 
   /**
-   * Whether this member is the leader and knows of every entry that was committed an election
-   * timeout ago or earlier.
+   * Whether this member is the leader and knows of every commit that happened at least one election
+   * timeout ago.
    */
   knowsRecentCommits(): boolean {
     return this.#raft.knowsRecentCommits();
   }
 
   /**
-   * On the leader: of the voters that `isCandidate` accepts, the one that could take over soonest,
-   * or null if none can.
+   * Returns the voter that could take over leadership soonest. Only voters for which `isCandidate`
+   * returns true are considered. Returns null if there is none, or if this member is not the
+   * leader.
    */
   bestSuccessor(isCandidate: (voter: MemberId) => boolean): MemberId | null {
     return bestSuccessor(this.#raft, isCandidate);
   }
 
-  /** Resolves when the role, the term or the leader changes next, or when consensus stops. */
+  /** Resolves the next time that the role, the term or the leader changes, or when Raft stops. */
   leadershipChange(): Promise<void> {
     return this.#raft.leadershipChanged.wait();
   }

@@ -3,9 +3,11 @@ import { StoppedError } from './errors.js';
 import type { LogIndex, Term } from './messages.js';
 
 /**
- * `appended`: the proposal is in the leader's log, and may be committed. `refused`: it was
- * certainly not appended. `unknown`: the leader of `term` may have appended it. `expired`: its
- * deadline passed before it was sent.
+ * What happened to a proposal:
+ * - `appended`: It is in the leader's log, but it is not necessarily committed.
+ * - `refused`: It was certainly not appended.
+ * - `unknown`: The leader of `term` may or may not have appended it.
+ * - `expired`: Its deadline passed before it was sent.
  */
 export type ProposalOutcome =
   | { readonly kind: 'appended'; readonly index: LogIndex; readonly term: Term }
@@ -15,7 +17,7 @@ export type ProposalOutcome =
 
 export interface WaitingProposal {
   readonly payload: Buffer;
-  /** When (clock, ms) the proposal expires if it has not been sent to a leader by then. */
+  /** The proposal expires if it has not been sent to a leader by this clock time (in ms). */
   readonly deadline: number;
   readonly done: (outcome: ProposalOutcome) => void;
 }
@@ -23,22 +25,23 @@ export interface WaitingProposal {
 export interface WaitingRead {
   readonly deadline: number;
   /**
-   * @param confirmedAt clock reading (ms), passed on success so that a batch of reads needs to read
-   *   the clock only once
+   * @param confirmedAt the clock time (in ms) at which the read was confirmed. It is passed only on
+   *   success. Passing it avoids a separate clock lookup for each read in a batch.
    */
   readonly done: (readIndex: LogIndex | null, confirmedAt?: number) => void;
 }
 
 /**
- * Proposals and reads from this member's clients that wait for a leader. At the end of a turn of
- * the event loop, the leader processes them and a follower forwards them to the leader.
+ * Holds the proposals and reads of this member's clients until a leader can handle them. At the end
+ * of each turn of the event loop, this member processes them if it is the leader, and otherwise
+ * forwards them to the leader.
  */
 export class WaitingRequests {
   #proposals: WaitingProposal[] = [];
   #reads: WaitingRead[] = [];
   /**
-   * After the leader has rejected a message, no further message is sent to it before this time
-   * (clock, ms).
+   * No proposals or reads are forwarded to the leader before this clock time (in ms). It is set
+   * when the leader has rejected a message, so that this member waits before it tries again.
    */
   backoffUntil = -Infinity;
 

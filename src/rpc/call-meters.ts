@@ -5,7 +5,9 @@ import { Status } from './status.js';
 /** The values of the label `grpc_type`. */
 export type CallKind = 'unary' | 'server_stream' | 'bidi_stream';
 
-/** The same histogram buckets as gRPC servers in Go use, in seconds. */
+/**
+ * The bounds of the histogram buckets, in seconds. gRPC servers written in Go use the same bounds.
+ */
 const HANDLING_BOUNDS = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10];
 
 /** Counts the calls of one method. `begin` and `end` are called once for each call. */
@@ -15,9 +17,9 @@ export class CallMeter {
   receivedBytes = 0;
   sent = 0;
   sentBytes = 0;
-  /** Completed calls by status code. */
+  /** The number of completed calls for each status code. */
   readonly handled = new Array<number>(Status.UNAUTHENTICATED + 1).fill(0);
-  /** Durations in seconds; null unless `--metrics extensive`. */
+  /** The durations of the calls, in seconds. It is null unless `--metrics extensive` is set. */
   readonly handling: Histogram | null;
 
   constructor(
@@ -29,7 +31,7 @@ export class CallMeter {
     this.handling = isTimed ? new Histogram(HANDLING_BOUNDS) : null;
   }
 
-  /** @returns the start time for `end` */
+  /** @returns the start time of the call, which must be passed to `end` */
   begin(): number {
     this.started++;
     return this.handling ? performance.now() : 0;
@@ -51,14 +53,14 @@ export class CallMeter {
   }
 }
 
-/** Counts the calls of clients by method. */
+/** Counts client calls, with a separate meter for each method. */
 export class CallMeters {
   readonly #meters = new Map<string, CallMeter>();
 
   /** @param isTimed whether to measure durations (`--metrics extensive`) */
   constructor(readonly isTimed = false) {}
 
-  /** @param path such as `/etcdserverpb.KV/Put` */
+  /** @param path the full path of the method, such as `/etcdserverpb.KV/Put` */
   of(path: string, isStream: boolean): CallMeter {
     let meter = this.#meters.get(path);
     if (!meter) {

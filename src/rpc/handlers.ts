@@ -3,7 +3,7 @@ import type { Admission } from '../admission/admission.js';
 import { MEMBER, type Owner } from '../admission/callers.js';
 import { EtcdError, Status } from './status.js';
 
-/** How a call failed, as the client sees it: etcd's code and etcd's text. */
+/** The status that a client receives for a failed call. Its code and message match etcd's. */
 export interface CallStatus {
   readonly code: Status;
   readonly message: string;
@@ -24,13 +24,13 @@ export const TOO_MANY_REQUESTS: CallStatus = {
   message: EtcdError.tooManyRequests,
 };
 
-/** The authenticated user of a command or a read. */
+/** Identifies the authenticated user who issued a command or a read. */
 export interface Credentials {
   readonly user: string;
   /**
-   * The revision of users and roles at the time when the user was authenticated. If users or roles
-   * have changed since then, the command is rejected. If null, the revision that is current when
-   * the request is proposed is used.
+   * The auth revision (the version number of all users and roles) at the time when the user was
+   * authenticated. If users or roles have changed since then, the command is rejected. If this
+   * field is null, the request gets the current auth revision at the moment when it is proposed.
    */
   readonly revision: number | null;
   /**
@@ -43,38 +43,45 @@ export interface Credentials {
 /** A call's share of the member's memory and time. */
 export interface CallBudget {
   /**
-   * The client connection (owner) that the call is charged to. Owners are served in turn. When
-   * memory is short, the calls of the owner that holds the most are refused first.
+   * The owner of the call, which is the client connection that the call is charged to. Owners are
+   * served in turn. When memory is short, the member first refuses the calls of the owner that
+   * holds the most memory.
    */
   readonly owner: Owner;
   /**
-   * Whether the caller has cancelled the call or disconnected. If so, its callback need not be
-   * called.
+   * Whether the caller has cancelled the call or disconnected. If so, the handler does not need to
+   * reply.
    */
   readonly isCancelled: boolean;
-  /** False if the client already holds too much memory, and so may not create another watch. */
+  /**
+   * Whether the client may create another watch. It is false if the client already holds too much
+   * memory.
+   */
   readonly mayGrow: boolean;
   /**
    * Reports that the caller has valid credentials. Until this is called, the caller's connection
    * may use only a little memory.
    *
-   * @param user empty if no credentials are required
+   * @param user the name of the user, or an empty string if no credentials are required
    */
   onAuthenticated(user: string): void;
   /**
-   * Charges memory that the handler keeps for the call, or releases it if `bytes` is negative.
-   * Whatever is still charged is released when the call ends.
+   * Charges the call for `bytes` of memory that its handler holds. A negative value releases memory
+   * that was charged earlier. Whatever is still charged is released when the call ends.
    */
   charge(bytes: number): void;
   /** Whether a response of this size may be returned now. */
   hasRoom(bytes: number): boolean;
-  /** Calls `run` later, when there may be room again, unless the call has been cancelled. */
+  /**
+   * Calls `run` later, when there may be room for the response again. If the call is cancelled
+   * first, `run` is not called.
+   */
   whenRoom(run: () => void): void;
   /**
-   * Wraps `callback` so that it does not outlive the call. The returned function passes its
-   * argument to `callback`. If the call is cancelled first, `callback` is called at once with
-   * undefined, and the reference to it is dropped. Only one wrapped callback can be pending at a
-   * time.
+   * Wraps `callback` so that a cancelled RPC does not keep it in memory. The returned function
+   * passes its argument to `callback`. If the RPC is cancelled before that function is invoked,
+   * `callback` is invoked at once with undefined, and the wrapper drops its reference to
+   * `callback`. Only one wrapped callback can be pending at a time.
    */
   untilCancelled<T>(callback: (value: T | undefined) => void): (value: T) => void;
 }
@@ -96,35 +103,38 @@ export interface RequestProgress {
   /** The log index of the call's write, or Infinity if the write has no index yet. */
   logIndex?: number | undefined;
   /**
-   * When (clock, ms) the leader was confirmed for the call's read. It is 0 if no confirmation was
-   * needed, and Infinity while the confirmation is pending.
+   * For a read, the clock time (in ms) at which the leader confirmed that it was still the leader.
+   * It is 0 if no confirmation was needed, and Infinity while the confirmation is pending.
    */
   confirmedAt?: number | undefined;
   /**
-   * When the entries that the call's read had to wait for were applied, or Infinity if they are not
-   * applied yet.
+   * For a read, the time at which this member finished applying the entries that the read was
+   * waiting for. It is Infinity while the read is still waiting for them.
    */
   appliedAt?: number | undefined;
 }
 
 /**
- * The properties of a call. The gRPC server, the JSON gateway and LocalCall implement it.
+ * The properties of a call. The gRPC server, the JSON gateway and LocalCall each implement this
+ * interface.
  */
 export interface CallContext extends RequestProgress {
   /** Returns the first value of a metadata key, or undefined. `key` must be in lower case. */
   metadata(key: string): string | undefined;
-  /** Common name of the client's verified certificate; null without one. */
+  /**
+   * The common name in the client's verified certificate, or null if there is no such certificate.
+   */
   readonly peerCommonName: string | null;
   /** For a call on the peer port: the verified certificate of the calling member. */
   readonly peerCertificate?: PeerCertificate | null;
   /**
-   * Where the call comes from: `10.0.0.7:51234`, `@` over a unix socket, `local` for callers in
-   * this process.
+   * The address of the caller, such as `10.0.0.7:51234`. It is `@` if the call came over a unix
+   * socket, and `local` if the caller is in this process.
    */
   readonly peerAddress: string;
-  /** Milliseconds until the deadline; Infinity without one. */
+  /** The milliseconds left until the deadline, or Infinity if the call has no deadline. */
   readonly remainingMs: number;
-  /** How long the call waited in its connection before the member read it. */
+  /** How long the request waited in the connection's buffers before the member read it. */
   readonly unreadMs?: number;
   /**
    * Whether many other calls on the same connection were waiting to be read along with this one.
@@ -137,7 +147,7 @@ export interface CallContext extends RequestProgress {
    */
   caller?: Credentials | null;
   readonly budget: CallBudget;
-  /** Set while the call is traced. Called with the name of each step. */
+  /** Present only while the call is being traced. It is called with the name of each step. */
   onStep?: (step: string) => void;
   /** For watch streams: if set, every request to create a watch is denied with this status. */
   denial?: CallStatus | null;
@@ -151,21 +161,23 @@ export interface CallContext extends RequestProgress {
 /** The context of a call with one request and one response. */
 export interface UnaryContext extends CallContext {
   /**
-   * Sets the listener that is called once if the call ends before the reply: the client cancels it,
-   * its deadline passes, or the server stops. Replaces an earlier listener; null removes it.
+   * Sets a listener that is called once if the call ends before the handler has replied. This
+   * happens when the client cancels the call, the deadline passes, or the server stops. The
+   * listener replaces any earlier one. Pass null to remove the listener.
    */
   onCancel(listener: (() => void) | null): void;
 }
 
 /**
- * Ends the call with an encoded response or a status. Called once, or not at all after the call was
- * cancelled.
+ * Ends the call with an encoded response or a failure status. The handler must call this function
+ * exactly once, but may skip it if the call has been cancelled.
  */
 export type UnaryReply = (failure: CallStatus | null, response?: Uint8Array) => void;
 
 /**
- * Handles an encoded request. It takes a callback instead of returning a promise to keep the most
- * frequently called methods fast. For the handlers of other methods, see api/services/handler.ts.
+ * Handles an encoded request. A handler takes a callback instead of returning a promise, because
+ * this keeps the most frequently called methods fast. The other methods use promises, through the
+ * adapter `unary` in api/services/handler.ts.
  */
 export type UnaryHandler = (request: Buffer, context: UnaryContext, reply: UnaryReply) => void;
 
@@ -211,6 +223,9 @@ export interface ServiceTable {
    * `onAuthenticated` if they are valid. Returns a function that cancels the check.
    */
   readonly authenticate?: (context: UnaryContext) => () => void;
-  /** The admission control that may refuse calls of a method before their requests are read. */
+  /**
+   * Maps the path of a method to its admission control, which may refuse a call before the request
+   * has been read.
+   */
   readonly earlyAdmission?: ReadonlyMap<string, Pick<Admission, 'refusesUnread'>>;
 }

@@ -2,11 +2,11 @@ import { WireReader, WireWriter } from './wire.js';
 
 export const EMPTY: Buffer = Buffer.alloc(0);
 
-/** An enum of a proto file. */
+/** Describes an enum that is defined in a proto file. */
 export interface EnumType {
   /**
-   * The name in etcd's Go code, for errors of the JSON gateway:
-   * `etcdserverpb.Compare_CompareResult`.
+   * The name of the enum in etcd's Go code, such as `etcdserverpb.Compare_CompareResult`. The JSON
+   * gateway uses it in error messages.
    */
   readonly name: string;
   readonly values: Readonly<Record<string, number>>;
@@ -18,7 +18,7 @@ export interface EnumType {
 export interface Field {
   /** The name in the proto file. */
   readonly name: string;
-  /** The name in the TypeScript type and in JSON: lowerCamelCase. */
+  /** The name of the field in the TypeScript type and in JSON. It is written in lowerCamelCase. */
   readonly property: string;
   readonly number: number;
   readonly kind:
@@ -35,17 +35,20 @@ export interface Field {
   readonly isRepeated?: boolean;
   /** If the field belongs to a oneof, the name of the TypeScript property that holds that oneof. */
   readonly oneof?: string;
-  /** Whether the TypeScript type of the integer is bigint. */
+  /** Whether this integer field is represented as a bigint in TypeScript. */
   readonly isBig?: boolean;
-  /** Whether the TypeScript type of the bytes is a string with one character per byte. */
+  /**
+   * Whether this `bytes` field is represented in TypeScript as a string with one character per
+   * byte.
+   */
   readonly isKey?: boolean;
   readonly message?: MessageType<unknown>;
   readonly enumType?: EnumType;
 }
 
 /**
- * A message to encode. Missing fields have their default value. Bytes may be an array of parts,
- * which are joined.
+ * A message to encode. Omitted fields get their default values. The value of a `bytes` field may be
+ * given as an array of parts, which the encoder concatenates.
  */
 export type Input<T> = T extends Uint8Array
   ? Uint8Array | readonly Uint8Array[]
@@ -57,16 +60,16 @@ export type Input<T> = T extends Uint8Array
         ? { readonly [Name in keyof T]?: Input<T[Name]> | undefined }
         : T;
 
-/** The field of a `oneof` that is set. */
+/** Says which field of a `oneof` is set, and holds the value of that field. */
 export interface Oneof<Case, Value> {
   /** The name of the field. */
   readonly case: Case;
-  /** Its value. */
+  /** The value of the field. */
   readonly value: Value;
 }
 
 interface MessageDefinition<T> {
-  /** The full name: `etcdserverpb.PutRequest`. */
+  /** The full name of the message type, such as `etcdserverpb.PutRequest`. */
   readonly name: string;
   /**
    * Returns the fields in the order of the proto file. This is a function because a message may
@@ -78,7 +81,7 @@ interface MessageDefinition<T> {
   write(writer: WireWriter, message: Input<T>): void;
 }
 
-/** A message of one of the proto files. */
+/** Describes a message type that is defined in one of the proto files. */
 export interface MessageType<T> extends MessageDefinition<T> {
   /**
    * Buffers in the result are views into `bytes`.

@@ -2,8 +2,9 @@ import type { CallStatus } from './handlers.js';
 import { Status } from './status.js';
 
 /**
- * By how many bytes a message may exceed `--max-request-bytes`. That option is enforced later, on
- * the request that enters the log, and that later check gives a clearer error.
+ * The number of bytes by which a received message may exceed `--max-request-bytes`. The exact limit
+ * is enforced later, before the request is appended to the log, and that check gives a clearer
+ * error.
  */
 const MESSAGE_OVERHEAD_BYTES = 512 * 1024;
 
@@ -11,14 +12,14 @@ const MESSAGE_OVERHEAD_BYTES = 512 * 1024;
 export class ReceiveLimit {
   readonly bytes: number;
 
-  /** @param maxRequestBytes the largest request that may enter the log */
+  /** @param maxRequestBytes the size of the largest request that may be appended to the log */
   constructor(maxRequestBytes: number) {
     this.bytes = maxRequestBytes + MESSAGE_OVERHEAD_BYTES;
   }
 
   /**
-   * Returns the status with which a message that is too large is refused, or null if the message is
-   * small enough. The error text is the same as in gRPC for Go.
+   * Returns an error status if the message is too large, and null otherwise. The error text is the
+   * same as in gRPC for Go.
    */
   refusalOf(message: Uint8Array): CallStatus | null {
     return this.refusalOfLength(message.length);

@@ -1,6 +1,6 @@
 import type { MessageType } from './message.js';
 
-/** The options of a method in its proto file. proto/options.proto describes them. */
+/** The options that a proto file sets on a method. They are described in proto/options.proto. */
 export interface MethodRules {
   /** @internal */
   readonly access?: 'ROOT' | 'USER' | 'KEYS' | 'ANYBODY';
@@ -22,11 +22,11 @@ export interface MethodRules {
 
 /** A method of a gRPC service. */
 export interface Method<Request = unknown, Response = unknown> extends Required<MethodRules> {
-  /** `/etcdserverpb.KV/Put` */
+  /** The full path of the method, such as `/etcdserverpb.KV/Put`. */
   readonly path: string;
-  /** `etcdserverpb.KV` */
+  /** The full name of the service, such as `etcdserverpb.KV`. */
   readonly service: string;
-  /** `Put` */
+  /** The name of the method, such as `Put`. */
   readonly name: string;
   /** @internal */
   readonly request: MessageType<Request>;
@@ -34,7 +34,10 @@ export interface Method<Request = unknown, Response = unknown> extends Required<
   readonly response: MessageType<Response>;
   /** The client can send several requests in one call. */
   readonly clientStreams: boolean;
-  /** The server can send several responses. A client calls such a method with `receive`. */
+  /**
+   * The server can send several responses. To call such a method, use the client's `receive`
+   * function.
+   */
   readonly serverStreams: boolean;
 }
 

@@ -1,4 +1,4 @@
-/** gRPC status codes (grpc/grpc, doc/statuscodes.md). */
+/** The gRPC status codes, as defined in doc/statuscodes.md of the grpc/grpc repository. */
 export const Status = {
   OK: 0,
   CANCELLED: 1,
@@ -27,8 +27,8 @@ export const STATUS_NAMES: ReadonlyMap<number, string> = new Map(
 );
 
 /**
- * The error texts by which clients recognise etcd's errors, so members must send exactly these
- * texts. The texts of all other errors are in `src/api/errors.ts`.
+ * Clients recognise these etcd errors by their text, so members must send exactly these texts. The
+ * texts of all other errors are in `src/api/errors.ts`.
  */
 export const EtcdError = {
   noLeader: 'etcdserver: no leader',

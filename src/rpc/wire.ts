@@ -1,9 +1,12 @@
 /*
- * The protobuf encoding, for the generated codecs (generated/) and the few that are written by
- * hand.
+ * Reads and writes the protobuf wire format. Both the generated codecs (in generated/) and the few
+ * hand-written codecs use this module.
  */
 
-/** The wire types of protobuf. Groups (3 and 4) are obsolete, but unknown ones must be skipped. */
+/**
+ * The wire types of protobuf. Groups (wire types 3 and 4) are obsolete, but a decoder must still be
+ * able to skip an unknown field that is a group.
+ */
 export const VARINT = 0;
 const FIXED64 = 1;
 export const DELIMITED = 2;
@@ -14,14 +17,15 @@ const FIXED32 = 5;
 const MAX_VARINT_BITS = 70;
 const TWO_TO_32 = 2 ** 32;
 /**
- * The limit for nested messages, since decoding is recursive. It permits 256 nested transactions:
- * each takes two levels.
+ * The maximum depth to which messages may be nested. A limit is needed because decoding is
+ * recursive. Each nested transaction takes two levels, so this value permits 256 nested
+ * transactions.
  */
 const MAX_DEPTH = 512;
 /**
- * The default limit on the number of items in a message, which in effect means no limit. That many
- * items would not fit into memory, yet the number is low enough for V8 to store it as a small
- * integer.
+ * The default limit on the number of items (fields, embedded messages and packed values) in a
+ * message. In effect there is no limit, because that many items would not fit into memory. The
+ * value is still low enough for V8 to store it as a small integer.
  */
 const ANY_ITEMS = 2 ** 30 - 1;
 
@@ -44,13 +48,13 @@ export class WireReader {
   #position = 0;
   /** The end of the current message or packed field. */
   #end: number;
-  /** The 64 bits of the last varint. */
+  /** `#low` and `#high` hold the lower and upper 32 bits of the varint that was read last. */
   #low = 0;
   #high = 0;
   #depth = 0;
   #itemsLeft: number;
 
-  /** @param maxItems limits fields, embedded messages and packed values together */
+  /** @param maxItems the maximum total number of fields, embedded messages and packed values */
   constructor(bytes: Uint8Array, maxItems = ANY_ITEMS) {
     this.#itemsLeft = maxItems;
     this.#bytes = Buffer.isBuffer(bytes)
@@ -65,15 +69,15 @@ export class WireReader {
   }
 
   /**
-   * Whether the current message has ended. Codecs call this before each item, so it also counts the
-   * items.
+   * Whether the current message has ended. Because codecs call this method before each item, the
+   * method also counts the items and enforces `maxItems`.
    */
   atEnd(): boolean {
     if (--this.#itemsLeft < 0) throw malformed('proto: the message has too many fields');
     return this.#position >= this.#end;
   }
 
-  /** Enters an embedded message or a packed field. @returns the argument for `leave` */
+  /** Enters an embedded message or a packed field. Returns the value to pass to `leave`. */
   enter(): number {
     const length = this.#length();
     const outerEnd = this.#end;
@@ -85,7 +89,11 @@ export class WireReader {
     this.#end = outerEnd;
   }
 
-  /** Reads the tag of the next field. @param message the name of the message, for errors */
+  /**
+   * Reads the tag of the next field.
+   *
+   * @param message the name of the message type, which is used in error texts
+   */
   tag(message: string): number {
     if (this.#position < this.#end) {
       const byte = this.#bytes[this.#position] as number;
@@ -179,7 +187,7 @@ export class WireReader {
     return message;
   }
 
-  /** Reads bytes. Returns a view into the message. */
+  /** Reads a `bytes` field. The result is a view into the message's buffer, not a copy. */
   bytes(): Buffer {
     const length = this.#length();
     const start = this.#position;
@@ -210,8 +218,8 @@ export class WireReader {
       this.#skipValue(tag % 8);
       return;
     }
-    // The field numbers of the open groups, in tag form. Each group must end with a tag that has
-    // the same field number.
+    // A stack of the field numbers of the open groups, each stored as a tag without its wire type.
+    // Each group must end with a tag that has the same field number as its start tag.
     const groups = [tag - START_GROUP];
     while (groups.length > 0) {
       const inner = this.#tag('group');
@@ -233,7 +241,7 @@ export class WireReader {
     else throw malformed(`proto: illegal wireType ${wireType}`);
   }
 
-  /** Skips `length` bytes. @returns their position */
+  /** Skips `length` bytes. Returns the position of the first skipped byte. */
   #take(length: number): number {
     const start = this.#position;
     if (start + length > this.#end) throw malformed('unexpected EOF');
@@ -255,7 +263,7 @@ export class WireReader {
       if (this.#position >= this.#end) throw malformed('unexpected EOF');
       const byte = this.#bytes[this.#position++] as number;
       const bits = byte & 0x7f;
-      // Only one of the 64 bits is left for the tenth byte.
+      // The first nine bytes hold 63 of the 64 bits, so the tenth byte must be 0 or 1.
       if (shift === 63 && byte > 1) break;
       if (shift < 28) {
         low |= bits << shift;
@@ -324,7 +332,7 @@ interface Writable<T> {
 }
 
 const INITIAL_CAPACITY = 256;
-/** The largest size of a tag and a 64-bit varint together. */
+/** An upper bound on the combined size of a tag and a 64-bit varint. */
 const MAX_SCALAR_BYTES = 20;
 const SPARE_BYTES = 64;
 
@@ -342,7 +350,7 @@ export class WireWriter {
     return this.#position;
   }
 
-  /** Writes an integer below 2^53 of any varint type. */
+  /** Writes a field of any integer type that is encoded as a varint. `value` must be below 2^53. */
   int53(field: number, value: number | undefined, isPresent = false): this {
     if (value === undefined || (value === 0 && !isPresent)) return this;
     if (value < 0) return this.int64(field, BigInt(value));
@@ -404,7 +412,7 @@ export class WireWriter {
 
   /**
    * Writes a length-delimited field, even if it is empty.
-   * @param parts concatenated to form the content
+   * @param parts the buffers that are concatenated to form the content of the field
    */
   content(field: number, ...parts: readonly Uint8Array[]): this {
     return this.#content(field, parts);
@@ -435,7 +443,7 @@ export class WireWriter {
     return message === undefined ? this : this.#nested(field, () => type.write(this, message));
   }
 
-  /** Writes a packed field of integers below 2^53, or of enums. */
+  /** Writes a packed field. The values must be enum values or integers below 2^53. */
   packed(field: number, values: readonly number[] = []): this {
     if (values.length === 0) return this;
     return this.#nested(field, () => {

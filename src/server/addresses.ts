@@ -10,8 +10,8 @@ import { DISCOVERY_TIMEOUT_MS } from '../lib/limits.js';
 import { within } from '../net/within.js';
 
 /**
- * How long discovery waits for DNS to resolve one name. A name that gets no answer must not delay
- * the other names.
+ * How long discovery waits for DNS to resolve one name. The limit keeps one unanswered lookup from
+ * delaying the results for the other names.
  */
 const NAME_WAIT_MS = 1_000;
 
@@ -23,17 +23,21 @@ const lastResults = new LRUCache<string, readonly string[]>({ max: 1_000, ttl: 6
 
 /** The address of a replica. */
 export interface Discovered extends HostPort {
-  /** The host that has resolved to this address. A certificate must be valid for it. */
+  /**
+   * The host name that was resolved to this address. The replica's certificate must be valid for
+   * this name.
+   */
   readonly name: string;
 }
 
 /**
- * Resolves each entry to all its addresses. A name that resolves to no address stays in the result
- * as it is, so that it counts as a replica that does not answer.
+ * Looks up the IP addresses of the replicas in DNS. If a name has no address, the result contains
+ * the name itself, so that the name counts as a replica that does not answer.
  *
- * @param entries returns `host:port` or URLs
+ * @param entries a function that lists the hosts to look up, each as `host:port` or as a URL
  * @param own the peer URL that this replica listens on
- * @throws ConfigError for a malformed entry, the error of `entries`, or an error after a timeout
+ * @throws ConfigError if an entry is malformed. Also throws if `entries` rejects or if discovery
+ *   times out.
  */
 export async function discoverAddresses(
   entries: () => Promise<readonly string[]>,
@@ -41,7 +45,7 @@ export async function discoverAddresses(
   signal: AbortSignal,
   resolver: Pick<Resolver, 'addresses'> = systemResolver,
 ): Promise<Discovered[]> {
-  /** Empty if the host has no address, or if none is known yet. */
+  /** Returns the addresses of a host. The list is empty if it has none, or none is known yet. */
   const lookUp = async (host: string) => {
     const lookup = resolver.addresses(host, signal).catch(() => []);
     const recorded = lookup.then((addresses) => lastResults.set(host, addresses));
@@ -66,9 +70,9 @@ export async function discoverAddresses(
 }
 
 /**
- * The address at which the other replicas reach this machine. This is the source address of the
- * route to them. If there is no route and the machine has only one address, it is that address.
- * Otherwise the result is null, because the address is not known yet.
+ * Returns the address at which the other replicas can reach this machine. This is normally the
+ * source address of the route to those replicas. If there is no route, returns the machine's only
+ * address, or null if the machine has several addresses or none.
  */
 export async function ownAddress(replicas: readonly HostPort[]): Promise<string | null> {
   const routed = await routedAddress(replicas);

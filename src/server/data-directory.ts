@@ -12,9 +12,9 @@ import type { MemberMarker } from '../storage/member-store.js';
 import { SET_ASIDE, setAside } from '../storage/set-aside.js';
 
 /**
- * Returns the ids with which a member will start. They come from its data directory, or from the
- * configuration if it has no data. Returns null for a replica without data, because it gets its ids
- * when it joins.
+ * Returns the ids with which a member will start. The ids come from the data directory, or from the
+ * configuration if the member has no data. Returns null for a replica without data, because such a
+ * replica gets its ids when it joins a cluster.
  * @throws ConfigError, NewerFormatError, DamageError
  */
 export async function identityAtStart(
@@ -22,8 +22,8 @@ export async function identityAtStart(
 ): Promise<MemberMarker | Bootstrap | null> {
   const stored = await storedIdentity(config.dataDir);
   if (stored) return stored;
-  // Refuse a directory with data of etcd. If a new cluster started in it, clients would think that
-  // all keys had been deleted.
+  // Refuse a directory that contains etcd's data. If a new cluster started in it, clients would
+  // think that all keys had been deleted.
   if (existsSync(join(config.dataDir, 'member', 'snap', 'db'))) {
     throw new ConfigError(
       `data directory ${config.dataDir} contains data of etcd; ` +
@@ -35,8 +35,8 @@ export async function identityAtStart(
 }
 
 /**
- * Reports problems with the data directory before anything is created. Damaged data are not
- * reported for a replica, which handles the damage itself when it starts.
+ * Checks the data directory before anything is created. For a replica, damaged data do not fail
+ * this check, because a replica handles the damage itself when it starts.
  * @throws the errors of identityAtStart
  */
 export async function checkBeforeStart(config: ServerConfig): Promise<void> {
@@ -57,8 +57,8 @@ export function dataFolders(config: ServerConfig, logger: Logger): DataFolders {
   return {
     readMarker: (folder) =>
       storedIdentity(folder === 'current' ? dataDir : aside).catch((thrown: unknown) => {
-        // If the set-aside data are not damaged but only unreadable for now, fail. Reporting them
-        // as missing would allow them to be replaced.
+        // Rethrow the error if the data in `set-aside` are intact but cannot be read right now.
+        // Returning null would report them as missing, and the caller could then replace them.
         if (folder === 'setAside' && !(thrown instanceof DamageError)) throw thrown;
         return null;
       }),
@@ -70,8 +70,9 @@ export function dataFolders(config: ServerConfig, logger: Logger): DataFolders {
     },
     discard: () => setAside(config, false),
     async archive(suffix) {
-      // Rename the `set-aside` folder of the data directory last. If a crash interrupts this loop,
-      // that folder then still exists and shows that the archiving is not finished.
+      // The log directory and the data directory can each have a `set-aside` folder. Rename the one
+      // in the data directory last. If a crash interrupts this loop, that folder still exists and
+      // shows that the archiving is not finished.
       for (const directory of [walDir ?? dataDir, dataDir]) {
         if (!existsSync(join(directory, SET_ASIDE))) continue;
         await renameFile(join(directory, SET_ASIDE), join(directory, OTHER_CLUSTER + suffix));

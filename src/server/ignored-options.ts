@@ -10,8 +10,8 @@ import type { Logger } from '../lib/logger.js';
 import type { Member } from '../member/member.js';
 
 /**
- * Logs bootstrap options that differ from the stored data. The member ignores such options, except
- * for a new name, which it adopts.
+ * Logs bootstrap options that differ from the stored data. The member ignores such options. The
+ * only exception is `--name`: if it has changed, the member adopts the new name.
  */
 export function logIgnoredOptions(config: ServerConfig, member: Member, logger: Logger): void {
   const { dataDir, name, initialCluster, initialClusterToken, discoverySrv } = config;

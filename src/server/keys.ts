@@ -30,7 +30,7 @@ export async function readKeys(config: ServerConfig, logger: Logger) {
     secret: await openPeerSecret(config, logger.child(TRANSPORT)),
     jwtKeys: authToken.kind === 'jwt' ? readJwtKeys(authToken, '--auth-token') : null,
     rootPassword: readRootPassword(config.initialRootPasswordFile),
-    /** For the client, metrics and HTTP URLs. Null if none of them is secure. */
+    /** The TLS settings for the client, metrics and HTTP URLs. Null if none of them is secure. */
     clientTls:
       hosts.length > 0
         ? await openTls(clientTls, { dataDir, port: 'client', hosts }, logger.child(API))
@@ -40,7 +40,7 @@ export async function readKeys(config: ServerConfig, logger: Logger) {
 }
 
 /**
- * Opens TLS for peer traffic. Resolves to null if no peer TLS options are given, and neither this
+ * Sets up TLS for peer traffic. Resolves to null if no peer TLS options are given, and neither this
  * member's peer URLs nor `peerUrls` include a secure URL.
  *
  * @throws TlsFileError
@@ -51,7 +51,7 @@ export async function openPeerTls(
   logger: Logger,
 ): Promise<PortTls | null> {
   const hosts = secureHosts([...listenPeerUrls, ...initialAdvertisePeerUrls]);
-  // If TLS options are given, open TLS even without a secure URL, because a peer may change to
+  // If TLS options are given, set up TLS even if no URL is secure, because a peer may switch to
   // https later.
   const hasOptions = peerTls.isAuto || peerTls.ca !== null || peerTls.clientCert !== null;
   if (hosts.length === 0 && !hasOptions && !peerUrls.some(isSecureUrl)) return null;

@@ -17,7 +17,7 @@ import { CallMeters } from '../rpc/call-meters.js';
 import type { ServiceTable } from '../rpc/handlers.js';
 import { API, type Setup } from './keys.js';
 
-/** What the listeners serve. */
+/** The components that the listeners need in order to serve requests. */
 export interface ListenerParts extends Omit<MetricsSources, 'calls' | 'connections' | 'health'> {
   readonly member: Member;
   readonly tables: readonly ServiceTable[];
@@ -27,8 +27,8 @@ export interface ListenerParts extends Omit<MetricsSources, 'calls' | 'connectio
 }
 
 /**
- * Starts the servers for gRPC, HTTP and metrics. An embedded member may have none of them, and does
- * not load their modules.
+ * Starts the servers for gRPC, HTTP and metrics. An embedded member may be configured without any
+ * of these servers. In that case their modules are not loaded.
  *
  * @throws ListenError
  */
@@ -118,7 +118,10 @@ export function httpAccess(config: ServerConfig): HttpAccess {
   };
 }
 
-/** Replaces port 0 by a free port, in URLs to listen on and in the advertised client URLs. */
+/**
+ * Replaces port 0 with a free port in the client, metrics and HTTP listen URLs. An advertised
+ * client URL with port 0 gets the port of the corresponding listen URL.
+ */
 export async function chooseFreePorts(config: ServerConfig): Promise<ServerConfig> {
   const listenClientUrls = await withFreePorts(config.listenClientUrls);
   const advertiseClientUrls = config.advertiseClientUrls.map((url, position) => {

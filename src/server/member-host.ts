@@ -29,23 +29,26 @@ const MIN_LARGEST_REQUESTS = 16;
 /** One member with its listeners. */
 export interface Served {
   readonly member: Member;
-  /** The services for clients, for callers in this process. */
+  /** The gRPC services of the client API. Code in this process can call them directly. */
   readonly tables: readonly ServiceTable[];
   readonly budget: MemoryBudget;
-  /** URLs with the actual ports. A list is empty if there is no listener of its kind. */
+  /**
+   * `clientUrls` and `httpUrls` list the URLs that the member listens on, with the ports that were
+   * actually bound. Each list is empty if the member has no such listener.
+   */
   readonly clientUrls: readonly string[];
   readonly httpUrls: readonly string[];
   /**
    * Resolves when the member has published its name and client URLs, and has applied all entries
-   * that were committed before. In a self-managed cluster it also waits until the member has been
-   * promoted, if the member should be a voter. Never resolves after `stop`.
+   * that were committed up to that point. If a self-managed cluster wants the member as a voter,
+   * the promise also waits for its promotion. It never resolves if the member is stopped first.
    */
   readonly ready: Promise<void>;
   /** The member's metrics without the process metrics, in the Prometheus text format. */
   readonly metrics: () => Promise<string>;
   /** Whether a peer has answered recently. */
   readonly reaches: (peer: bigint) => boolean;
-  /** Reopens the audit log, after it was rotated. */
+  /** Reopens the audit log. Call this after the log file has been rotated. */
   reopenFiles(): void;
 }
 
@@ -131,8 +134,8 @@ export async function prepareMember(
 }
 
 /**
- * The URLs on which to listen for peers. An embedded member may have no listen URLs. It then
- * listens on its advertised peer URLs, but only if it has peers.
+ * The URLs on which to listen for peers. If an embedded member is configured without such URLs, it
+ * listens on its advertised peer URLs instead, but only if it has peers.
  */
 function peerListenUrls({ listenPeerUrls }: ServerConfig, member: Member): readonly string[] {
   const members = member.members();
@@ -142,7 +145,8 @@ function peerListenUrls({ listenPeerUrls }: ServerConfig, member: Member): reado
 
 /**
  * Whether a peer's absence is expected. In a self-managed cluster, learners come and go with each
- * deploy, but an absent voter is a problem.
+ * deployment, so a learner may be absent while it is starting or stopping. The absence of a voter
+ * is always a problem.
  */
 function mayBeAbsent(member: Member, peer: bigint): boolean {
   const members = member.members();

@@ -26,22 +26,22 @@ const NO_ADDRESS =
   'the address of this machine is unknown until another replica is discovered; ' +
   'to start sooner, set the peer URL to advertise';
 
-/** How a process finds the other processes of its cluster, and calls them outside of consensus. */
+/** Finds the other processes of the cluster, and sends them requests that are not part of Raft. */
 export class PeerNetwork implements Network {
   /**
-   * The TLS settings for peers. Null at first if the options do not call for TLS. It is set later
-   * if the member's stored data show that its peers use TLS.
+   * The TLS settings for peers. This field starts as null if the options do not require TLS. It is
+   * then set later if the member's stored data show that its peers use TLS.
    */
   tls: Setup['peerTls'];
   readonly #ask;
   #discovered: readonly Discovered[] = [];
   /**
-   * The automatically detected address that this process advertises. Null if the options name an
-   * address.
+   * The automatically detected address that this process advertises. Null if the options specify
+   * the address explicitly.
    */
   #derivedHost: string | null = null;
 
-  /** @param entries returns the entries of `--join` */
+  /** @param entries a function that returns the addresses listed in `--join` */
   constructor(
     private readonly setup: Setup,
     private readonly entries: () => Promise<readonly string[]>,
@@ -51,10 +51,10 @@ export class PeerNetwork implements Network {
   }
 
   /**
-   * Resolves to the configuration of a replica, with the address of this machine in its advertised
-   * URLs.
+   * Returns a copy of the replica's configuration in which the address of this machine replaces
+   * each wildcard host in the advertised URLs.
    *
-   * @throws the reason of the signal
+   * @throws `signal.reason` if the signal is aborted
    */
   async advertise(waiting: Waiting, signal: AbortSignal): Promise<ServerConfig> {
     const { config, logger } = this.setup;
@@ -83,8 +83,8 @@ export class PeerNetwork implements Network {
       describe: async (url, timeoutMs = DESCRIBE_TIMEOUT_MS) => {
         const at = this.#discovered.find((one) => one.url === url);
         // Do not connect to a name that discovery could not resolve. The connection might succeed,
-        // but it would reach only one of the replicas behind that name, and hide that the others
-        // were not asked.
+        // but it would reach only one of the replicas behind that name. The caller would not notice
+        // that the other replicas were never asked.
         if (at?.socketPath === null && isIP(at.host) === 0) {
           throw new Error('the name has no address, or DNS does not answer');
         }
@@ -115,8 +115,8 @@ export class PeerNetwork implements Network {
 
   async #awaitAddress(waiting: Waiting, signal: AbortSignal): Promise<string> {
     for (;;) {
-      // Ignore discovery errors here. Discovery runs again when the replica surveys the other
-      // replicas, and its errors are reported then.
+      // Ignore discovery errors here. Discovery runs again when the replica asks the other replicas
+      // for their state, and any discovery error is reported then.
       const address = await ownAddress(await this.#find(signal).catch(() => []));
       signal.throwIfAborted();
       if (address !== null) return address;

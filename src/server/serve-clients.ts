@@ -61,8 +61,8 @@ export async function serveClients(startup: Startup, running: Running) {
   await startup.waiting.closeProbes();
   const { disconnectClients, ...listeners } = await openClientListeners(startup, parts, resources);
   resources.add(() => backups?.stop());
-  // Backups start only after the user root exists, because a cluster restored from a backup taken
-  // before that would have no users.
+  // Start the backups only after the root user has been created. An earlier backup would contain no
+  // users, and neither would a cluster that is restored from it.
   void hasRoot.then(() => backups?.start());
   onAbort(stopping, () => services.health.setServing(false));
   onAbort(failed, () => {
@@ -96,7 +96,7 @@ async function initialRoot({ rootPassword, config, logger }: Startup, member: Me
   return new Promise<void>(() => undefined);
 }
 
-/** The services for clients. */
+/** Creates the gRPC services of the client API. */
 async function openServices(startup: Startup, member: Member, audit: AuditLog | null) {
   const { config, jwtKeys } = startup;
   const logger = startup.logger.child(API);
@@ -146,8 +146,9 @@ async function openTracing({ config, resources }: Startup, logger: Logger) {
 }
 
 /**
- * Resolves when clients can be served: when the member is ready, or when it has data but still no
- * leader after MAX_READY_WAIT_MS. Never resolves after `stop`.
+ * Resolves when clients can be served. This is the case when the member is ready, or when it has
+ * data but still has no leader after MAX_READY_WAIT_MS. Never resolves if the member is stopped
+ * first.
  */
 async function untilServing(member: Member, ready: Promise<void>, logger: Logger): Promise<void> {
   let isReady = false;

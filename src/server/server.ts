@@ -25,19 +25,23 @@ import { PeerNetwork } from './network.js';
 import type { ServerHooks, Startup } from './startup.js';
 import { Waiting } from './waiting.js';
 
-/** The current member of a process. The daemon and embedded nodes both use this interface. */
+/**
+ * The member that a process is currently running. The daemon and embedded nodes both use this
+ * interface.
+ */
 export interface Server extends Served {
   /**
-   * Shuts down gracefully: hands over its leadership and its place as a voter to other members,
-   * waits up to `--shutdown-grace` for requests in progress, and closes the data directory. Can be
-   * called several times.
+   * Shuts the member down gracefully. The member hands over its leadership and its place as a voter
+   * to other members, waits up to `--shutdown-grace` for requests in progress, and closes the data
+   * directory. This method can be called several times.
    */
   stop(): Promise<void>;
 }
 
 /**
- * Starts a member and its listeners. When it rejects, everything has been closed again. A replica
- * without data first waits until it can join or bootstrap a cluster.
+ * Starts a member and its listeners. If the start fails, the promise rejects only after everything
+ * has been closed again. A replica without data first waits until it can join or bootstrap a
+ * cluster.
  */
 export async function startServer(
   given: ServerConfig,
@@ -49,7 +53,7 @@ export async function startServer(
   const setup = await readKeys(config, logger);
   hooks.onKeysRead?.();
   // Check options and ports before the member's identity is stored. The identity is derived from
-  // the peer URLs, so a wrong URL must be rejected first.
+  // the peer URLs, so a wrong URL must be rejected before it becomes part of the stored identity.
   const { backups, backupKeyFile } = config;
   if (backups) await openBackupStore(backups.directory, backupKeyFile, AbortSignal.abort());
   for (const { url } of [...config.listenPeerUrls, ...clientSideUrls(config)]) {

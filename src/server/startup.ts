@@ -13,23 +13,23 @@ export interface ServerHooks {
   readonly onFailure: (error: Error) => void;
   /** Called after each change that a self-managed cluster makes automatically. Must not throw. */
   readonly onMembershipChange?: ((change: MembershipChange) => void) | undefined;
-  /** Called when a starting member has read its keys. */
+  /** Called when a starting member has read its certificates, private keys and secrets. */
   readonly onKeysRead?: () => void;
   /** Cancels the start. Ignored once `startServer` has resolved. */
   readonly signal?: AbortSignal | undefined;
-  /** In a self-managed cluster: returns the addresses of the replicas, instead of `--join`. */
-  readonly discover?: (() => Promise<readonly string[]>) | undefined;
-  /** In a self-managed cluster: reads `--join` and `--voters` again. Must not reject. */
-  readonly reload?: (() => Promise<ReplicaOptions>) | undefined;
   /**
-   * In a self-managed cluster: returns the revision at which a newly created cluster begins.
-   * Default: 1.
+   * Returns the addresses of the replicas of a self-managed cluster. If this hook is set, it is
+   * used instead of `--join`.
    */
+  readonly discover?: (() => Promise<readonly string[]>) | undefined;
+  /** Reads `--join` and `--voters` again. Used only in a self-managed cluster. Must not reject. */
+  readonly reload?: (() => Promise<ReplicaOptions>) | undefined;
+  /** Returns the revision at which a newly created self-managed cluster begins. Default: 1. */
   readonly firstRevision?: () => number;
   /**
-   * Called when the process has replaced its member: after a repair, after a change of its address,
-   * or after the replica has joined its cluster again. `Server.member`, `tables` and `ready` then
-   * belong to a new member.
+   * Called when the process has replaced its member with a new one. This happens after a repair,
+   * after the machine's address has changed, or after the replica has rejoined its cluster. The
+   * fields `member`, `tables` and `ready` of Server then refer to the new member.
    */
   readonly onRejoined?: () => void;
 }

@@ -19,9 +19,10 @@ const STARTING = 'the member is starting';
 const CANNOT_ADMIT = 'the replica that was asked is itself still waiting to join a cluster';
 
 /**
- * Holds the open ports of a process that is not a member yet, and the reason why the process is
- * still waiting. Its client ports serve only HTTP and not gRPC, so that clients choose another
- * endpoint. Each method that opens ports may be called more than once, and may throw ListenError.
+ * Keeps the ports of a process open while the process waits to become a member, and records why it
+ * is still waiting. During this time the client ports serve only HTTP and not gRPC, so that clients
+ * choose another endpoint. Each method that opens ports may be called more than once, and may throw
+ * ListenError.
  */
 export class Waiting implements WaitingPorts {
   #reason = STARTING;

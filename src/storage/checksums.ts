@@ -4,16 +4,17 @@ import type { Disk } from './disk.js';
 import { DamageError } from './errors.js';
 
 /*
- * LevelDB does not verify its own checksums when it reads a table. Each value is therefore followed
- * by a CRC-32 of the key and the value (4 bytes, big-endian). Log entries already have their own
- * checksums (see raft/entry-codec.ts).
+ * LevelDB does not verify its own checksums when it reads a table. This module therefore appends to
+ * each value a CRC-32 (4 bytes, big-endian) that covers both the key and the value. Log entries
+ * already have their own checksums (see raft/entry-codec.ts).
  */
 const CHECKSUM_BYTES = 4;
 
 /**
  * Appends a checksum to `value`.
  *
- * @param keyChecksum the CRC-32 of the key. Including it detects a value stored under the wrong key
+ * @param keyChecksum the CRC-32 of the value's key. It is included in the checksum, so that
+ *   `unseal` detects a value that is stored under the wrong key.
  */
 export function seal(value: Buffer, keyChecksum = 0): Buffer {
   const sealed = Buffer.allocUnsafe(value.length + CHECKSUM_BYTES);

@@ -9,7 +9,7 @@ import { type MemberMarker, readMemberMarker } from './member-store.js';
 
 /**
  * Returns the identity stored in the directory, or null if no member has started there.
- * @throws StorageError if it cannot be read
+ * @throws StorageError if the directory cannot be read
  */
 export async function storedIdentity(path: string): Promise<MemberMarker | null> {
   try {
@@ -28,13 +28,17 @@ export async function storedIdentity(path: string): Promise<MemberMarker | null>
   }
 }
 
-/** Whether a member has already started in the directory. @throws like storedIdentity */
+/**
+ * Whether a member has already started in the directory.
+ * @throws the same errors as storedIdentity
+ */
 export async function hasData(path: string): Promise<boolean> {
   return (await storedIdentity(path)) !== null;
 }
 
 /**
- * Checks that `walDir` contains a log if the data directory has data.
+ * If the data directory has data, checks that the Raft log exists too. The log is expected in
+ * `walDir`, or in the data directory if `walDir` is null.
  *
  * @throws LogElsewhereError, DamageError
  */

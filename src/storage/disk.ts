@@ -26,10 +26,13 @@ export function kvDatabase(generation: number): string {
 export const KV_DATABASES = [kvDatabase(0), kvDatabase(1)];
 export const DATABASES = [...KV_DATABASES, ...RAFT_DATABASES];
 
-/** The maximum size of the range that one call of Database.compact rewrites. */
+/** The maximum size of the key range that a single call to Database.compact rewrites. */
 export const PART_BYTES = 16 * 1024 * 1024;
 
-/** The file that records that damage was found in a database. It is removed with the database. */
+/**
+ * Returns the name of the file that marks a database as damaged. The file is removed together with
+ * the database.
+ */
 export function damageFile(database: string): string {
   return `${database}/DAMAGED`;
 }
@@ -47,12 +50,12 @@ export interface ScanRange {
 }
 
 /**
- * One LevelDB database, or the simulator's model of one. A crash preserves all completed writes,
- * and either all or none of the write in flight. A damaged database may lose any write without
- * reporting an error, so the caller has to detect that.
+ * One LevelDB database, or the simulator's model of one. All completed writes survive a crash. A
+ * write that is in flight during a crash is either kept completely or lost completely. A damaged
+ * database may lose any write without reporting an error, so the caller has to detect that.
  */
 export interface Database {
-  /** Synchronous. The value is a copy that the caller may keep. */
+  /** Reads a value synchronously. The result is a copy that the caller may keep. */
   get(key: Buffer): Buffer | undefined;
   /**
    * Writes atomically and in call order. The write is on disk when the promise resolves. After one
@@ -64,12 +67,16 @@ export interface Database {
   snapshot(): DatabaseView;
   /** Moves the latest writes from the write-ahead log into a table, and removes obsolete files. */
   writeTables(): Promise<void>;
-  /** Approximate bytes of a range in the tables, including deleted and replaced values. */
+  /**
+   * Estimates how many bytes a key range takes in LevelDB's table files, including deleted and
+   * replaced values.
+   */
   sizeOf(range: ScanRange): Promise<number>;
   /**
-   * Rewrites a range of at most PART_BYTES to drop its deleted and replaced values. A value is kept
-   * if an open view was taken before the value was deleted or replaced. Reads and writes continue
-   * meanwhile. Neither bound of the range may be the key of an existing record.
+   * Rewrites a range of at most PART_BYTES to drop its deleted and replaced values. Such a value is
+   * kept, however, if a view that is still open was taken before the value was deleted or replaced.
+   * Reads and writes continue during the rewrite. Neither bound of the range may be the key of an
+   * existing record.
    */
   compact(range: ScanRange): Promise<void>;
   /** An estimate of the temporary disk space that `writeTables` or `compact` would need now. */
@@ -94,33 +101,39 @@ export interface UnreadableEnd {
   readonly path: string;
   readonly offset: number;
   readonly sizeBytes: number;
-  /** The bytes of the batches before `offset`, and the bytes from `offset` on. See `findValues`. */
+  /**
+   * `before` holds the bytes of the batches that precede `offset`, and `after` holds the bytes from
+   * `offset` on. Both can be searched with `findValues`.
+   */
   readonly before: Buffer;
   readonly after: Buffer;
 }
 
 /**
- * The data directory of one member, which holds databases and small files by name. A crash may
- * leave a database that can only be removed, not opened. This can happen if the crash comes after
- * `remove` was called, or between the creation of a database and its first write.
+ * The data directory of one member, which holds databases and small files by name. A crash can
+ * leave a database in a state in which it can be removed but not opened. This can happen if the
+ * crash comes after `remove` was called, or between the creation of a database and its first write.
  */
 export interface Disk {
   /** The path of the directory, for use in messages. */
   readonly path: string;
-  /** Path of a database, for messages. */
+  /** Returns the path of a database, for use in messages. */
   describeLocation(name: string): string;
   /**
-   * Opens the database, creating it only with `create`. Rejects with a DamageError if it is missing
-   * or unreadable.
+   * Opens a database. A missing database is created only if `create` is true. Rejects with a
+   * DamageError if the database is unreadable, or if it is missing and `create` is false.
    */
   open(name: string, options: { readonly create: boolean }): Promise<Database>;
   /**
-   * Returns the data that `open` would silently discard. The database must be closed. Changes
-   * nothing.
+   * Returns the data that `open` would silently discard. The database must not be open during this
+   * call. The call does not modify any file.
    */
   unreadableEnds(name: string): Promise<UnreadableEnd[]>;
   exists(name: string): Promise<boolean>;
-  /** Removes a closed database with its `damageFile`, if it exists. */
+  /**
+   * Removes a closed database, including its `damageFile`. Does nothing if the database does not
+   * exist.
+   */
   remove(name: string): Promise<void>;
   /** Returns null if the file does not exist. */
   readFile(name: string): Promise<Buffer | null>;
@@ -129,8 +142,8 @@ export interface Disk {
    * the directory.
    */
   writeFile(name: string, content: Buffer): Promise<void>;
-  /** Approximate bytes that a database takes on disk. */
+  /** Estimates how many bytes a database takes on disk. */
   sizeOf(name: string): Promise<number>;
-  /** Bytes that may still be written to the file system. */
+  /** Returns the number of bytes that can still be written to the file system. */
   freeBytes(): Promise<number>;
 }

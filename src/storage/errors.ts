@@ -8,7 +8,7 @@ export class DamageError extends RaftkvError {
   readonly code = 'STORAGE_DAMAGE';
 
   constructor(
-    /** The database or file. */
+    /** The path of the damaged database or file. */
     readonly path: string,
     found: string,
     remedy = RUNBOOK,
@@ -33,7 +33,7 @@ export class DirectoryLockedError extends RaftkvError {
   }
 }
 
-/** The log of a data directory is not where `--wal-dir` says. */
+/** The Raft log that belongs to a data directory is not in the location given by `--wal-dir`. */
 export class LogElsewhereError extends RaftkvError {
   readonly code = 'STORAGE_LOG_ELSEWHERE';
 

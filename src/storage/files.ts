@@ -9,7 +9,7 @@ export async function exists(path: string): Promise<boolean> {
   return (await stat(path).catch(nullIfMissing)) !== null;
 }
 
-/** The names in a directory. None if it does not exist. */
+/** Lists the names of a directory's entries. The list is empty if the directory does not exist. */
 export async function namesIn(directory: string): Promise<string[]> {
   return (await readdir(directory).catch(nullIfMissing)) ?? [];
 }
@@ -20,7 +20,7 @@ export async function removeDurably(path: string): Promise<void> {
   await syncFile(dirname(path));
 }
 
-/** Bytes that this process may still write to the file system that `path` is on. */
+/** Returns how many bytes this process can still write to the file system that holds `path`. */
 export async function freeBytesAt(path: string): Promise<number> {
   const { bavail, bsize } = await statfs(path);
   return bavail * bsize;
@@ -32,7 +32,7 @@ export function nullIfMissing(thrown: unknown): null {
   throw thrown;
 }
 
-/** The `code` of an error of Node or of Level. */
+/** Returns the `code` property of an error thrown by Node.js or by the `level` package. */
 export function errorCode(thrown: unknown): string | undefined {
   if (typeof thrown !== 'object' || thrown === null || !('code' in thrown)) return undefined;
   return typeof thrown.code === 'string' ? thrown.code : undefined;
@@ -46,7 +46,8 @@ const POLLS_PER_LOG_LINE = 60;
  * because of a full disk may be restarted automatically, and then waits here until space is
  * available. If `signal` is aborted, rejects with its reason.
  *
- * @param makeRoom called before each wait, until it resolves to true
+ * @param makeRoom tries to free disk space. It is called before each wait, but is not called again
+ *   once it has resolved to true.
  */
 export async function waitForDiskSpace(
   dataDir: string,

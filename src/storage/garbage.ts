@@ -8,8 +8,8 @@ import { RaftStoreOnDisk } from './raft-store.js';
 /**
  * Removes files that an earlier process left in a data directory and that the member does not need:
  * obsolete files of LevelDB, a snapshot that was not installed, and the unused log database.
- * Opening the databases also removes these files, but needs free space. Resolves to false if some
- * files could not be removed because the disk is too full.
+ * Opening the databases would remove these files too, but cannot be done on a full disk. Resolves
+ * to false if some files could not be removed because the disk is too full.
  *
  * @throws DirectoryLockedError, DamageError
  */
@@ -22,7 +22,8 @@ export async function removeGarbage(
   const lock = () => openDataDirectory(path, { logDir }).catch(nullIfFull);
   let directory = await lock();
   if (directory === null) {
-    // Taking the lock needs a few free disk blocks. Free them by removing LevelDB's message logs.
+    // Taking the lock needs a few free disk blocks. Free some by removing LevelDB's diagnostic log
+    // files.
     for (const name of DATABASES) await disk.removeMessages(name);
     directory = await lock();
   }
@@ -31,8 +32,9 @@ export async function removeGarbage(
     for (const name of DATABASES) await removeObsoleteFiles(disk.describeLocation(name));
     const hasTwoKeySpaces = await allExist(disk, KV_DATABASES);
     if (!hasTwoKeySpaces && !(await allExist(disk, RAFT_DATABASES))) return true;
-    // Open the log, for two reasons: opening it removes its unused database, and only the log
-    // records which of the two key space databases is in use.
+    // Open the Raft log, for two reasons. First, opening it removes whichever of the two log
+    // databases is not in use. Second, only the log records which of the two key space databases is
+    // in use.
     const store = await RaftStoreOnDisk.open(disk, logger).catch(nullIfFull);
     if (store === null) return false;
     await store.close();

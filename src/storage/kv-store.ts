@@ -11,8 +11,8 @@ import {
 import { DamageError } from './errors.js';
 
 /*
- * A database key consists of one byte, which is the position of its table in TABLES plus one,
- * followed by the key within the table.
+ * A database key consists of a one-byte prefix followed by the record's key within its table. The
+ * prefix is the index of that table in TABLES, plus one.
  *
  * Every value has a checksum, which reveals changed bytes. However, LevelDB also silently skips
  * damaged batches and blocks, so records can go missing or older ones can reappear. Every batch
@@ -35,8 +35,9 @@ export const TABLES: readonly Table[] = [
 const SUMS_KEY = Buffer.of(0xfe);
 const SUM_BYTES = 4;
 /**
- * The offset at which the stored sums hold the sum of the table `upload`. Release 0.2.0 lacks that
- * table, so this sum is stored and sent only if it is not 0.
+ * The sums of all tables are stored in one buffer, and this is the offset of the sum for the table
+ * `upload`. Release 0.2.0 does not have that table, so this sum is left out of the database and of
+ * snapshots when it is 0.
  */
 const UPLOAD_SUM_AT = TABLES.indexOf('upload') * SUM_BYTES;
 
@@ -57,18 +58,19 @@ export function tableKey(table: Table, key: Buffer): Buffer {
 }
 
 /**
- * What a record adds to the sum of its table. In a table whose values never change, this depends
- * only on the key, so that removing a record does not require reading its value.
+ * Returns the number that a record contributes to its table's sum of checksums. In a table whose
+ * values never change, the number depends only on the key, so that removing a record does not
+ * require reading its value.
  */
 function computeSummand(table: Table, keyChecksum: number, value: Buffer | null): number {
   const checksum = isAppendOnly(table) || value === null ? keyChecksum : crc32(value, keyChecksum);
-  // A CRC is linear, so equal changes of many similar records could cancel each other out.
-  // Multiplications prevent that.
+  // A CRC is linear, so if many similar records changed in the same way, the changes could cancel
+  // each other out in the sum. The multiplications below prevent that.
   const mixed = Math.imul(checksum, 0x9e3779b1);
   return Math.imul(mixed ^ (mixed >>> 15), 0x9e3779b1);
 }
 
-/** Reads records and verifies their checksums. All methods throw DamageError. */
+/** Reads records and verifies their checksums. Any method can throw DamageError. */
 class KvReader<Source extends Database | DatabaseView> {
   constructor(
     protected readonly path: string,
@@ -79,7 +81,7 @@ class KvReader<Source extends Database | DatabaseView> {
     return this.read(tableKey(table, key));
   }
 
-  /** The sums of all tables. */
+  /** Returns one buffer that holds, for each table, the sum of its records' checksums. */
   sums(): Buffer {
     return this.read(SUMS_KEY) ?? Buffer.alloc(UPLOAD_SUM_AT);
   }
@@ -143,8 +145,9 @@ function revisionAt(position: bigint): Revision {
 }
 
 /**
- * Returns a range bound for a position. The key of a record begins with the same 12 bytes but is
- * longer (kv/revision-chunks.ts), so a bound is never the key of a record.
+ * Converts a position (see revisionAt) to a database key for use as the bound of a range. A bound
+ * holds only the 12 bytes of a revision, whereas a record's key has one more byte after the
+ * revision (kv/revision-chunks.ts). A bound therefore never equals the key of a record.
  */
 function boundAt(position: bigint): Buffer {
   return tableKey('revision', Buffer.from(position.toString(16).padStart(24, '0'), 'hex'));
@@ -154,8 +157,8 @@ function boundAt(position: bigint): Buffer {
  * The state machine's data in a database.
  *
  * Invariant: the stored sum of each table matches its records, because a batch changes both
- * together. For this the caller must write a key of `revision` or `upload` only if it is absent,
- * and remove it only if it is present.
+ * together. To preserve this invariant in the tables `revision` and `upload`, the caller must never
+ * overwrite an existing key or remove a key that does not exist.
  */
 export class KvStoreOnDisk extends KvReader<Database> implements KvStore {
   /** Bytes of all keys and values that were written since the store was opened. */
@@ -225,8 +228,8 @@ export class KvStoreOnDisk extends KvReader<Database> implements KvStore {
   }
 
   /**
-   * Searches for an end position that makes the part at least half of PART_BYTES and at most
-   * PART_BYTES in size.
+   * Chooses the end position of the part that starts at `from`. It searches for a position that
+   * gives the part a size between PART_BYTES / 2 and PART_BYTES.
    */
   async #endOfPart(from: bigint, end: bigint): Promise<{ to: bigint; fileBytes: number }> {
     for (let low = from, high = end, to = end; ; to = (low + high + 1n) / 2n) {

@@ -19,8 +19,8 @@ export class LogRemains {
   ) {}
 
   /**
-   * @throws DamageError if nothing is readable, LogElsewhereError if it is the log of another
-   *   member
+   * @throws DamageError if nothing is readable
+   * @throws LogElsewhereError if the log belongs to another member
    */
   static async open(disk: Disk): Promise<LogRemains> {
     const checkpoint = await readCheckpoint(disk);
@@ -35,7 +35,10 @@ export class LogRemains {
     }
   }
 
-  /** The entries that follow the given one, up to the first that is damaged or missing. */
+  /**
+   * Returns the entries that follow the entry with this `index` and `term`. The result ends before
+   * the first entry that is damaged or missing.
+   */
   async entriesAfter(index: LogIndex, term: number): Promise<LogEntry[]> {
     const found: LogEntry[] = [];
     try {
@@ -48,7 +51,8 @@ export class LogRemains {
         }
       }
     } catch (thrown) {
-      // The caller can tell from `state.lastIndex` which entries are missing.
+      // If the log is damaged, return the entries that were read so far. The caller can tell from
+      // `state.lastIndex` which entries are missing.
       if (!(thrown instanceof CorruptRecordError || thrown instanceof DamageError)) throw thrown;
     }
     return found;

@@ -11,15 +11,18 @@ import { type KnownMember, RaftStoreOnDisk } from './raft-store.js';
 export const MEMBER_FILE = 'member.meta';
 
 /**
- * The format version of the whole data directory. Every later release must be able to read it.
- * docs/decisions/0026 has the rules for introducing a new format.
+ * The format version of the whole data directory. Every later release must be able to read a
+ * directory in this format. docs/decisions/0026 has the rules for introducing a new format.
  */
 const FORMAT = 4;
 
 export interface MemberMarker {
   readonly memberId: bigint;
   readonly clusterId: bigint;
-  /** True once both databases have been created. Until then, each start creates them again. */
+  /**
+   * True once the databases of both the log and the key space have been created. Until then, they
+   * are created from scratch each time the member starts.
+   */
   readonly created: boolean;
   /**
    * Set while a restore has begun but is not complete. No member may start in the directory then,
@@ -30,17 +33,20 @@ export interface MemberMarker {
 }
 
 /**
- * Records that the cluster was repaired from the data of this member, or of an earlier member of
- * the same replica.
+ * Records that the cluster was repaired from this member's data. The record is also written for a
+ * new member that starts while `--force-new-cluster` is still set, so that the option does not
+ * cause a second repair.
  */
 interface ForcedMark {
   readonly formerClusterId: bigint;
   /**
    * The progress of the repair:
-   * - `begun`: the ids are new, but the other members might not have been removed yet.
-   * - `done`: the repair is complete, and `--force-new-cluster` has no effect if it is still set.
-   * - `over`: the member has since started without `--force-new-cluster`, so the option may be used
-   *   again.
+   * - `begun`: the cluster id has been replaced, but the other members might not have been removed
+   *   yet.
+   * - `done`: the repair is complete. If `--force-new-cluster` is still set, the option has no
+   *   effect.
+   * - `over`: after the repair, the member has started without `--force-new-cluster`, so the option
+   *   may be used again.
    */
   readonly stage: 'begun' | 'done' | 'over';
 }
@@ -65,8 +71,8 @@ export async function hasIncompleteRestore(disk: MarkerDisk): Promise<boolean> {
 async function readAnyMarker(disk: MarkerDisk): Promise<MemberMarker | null> {
   const content = await readJsonFile<MemberMarker & { readonly format: number }>(disk, MEMBER_FILE);
   if (content === null) {
-    // Earlier builds used another file name. A directory with that file must not be mistaken for an
-    // empty one.
+    // Earlier builds named the file member.json. A directory that contains member.json must not be
+    // mistaken for an empty directory.
     if (await disk.readFile('member.json')) throw earlierFormat(disk.path);
     return null;
   }
@@ -97,8 +103,8 @@ export interface NewMember {
    */
   readonly isRestored?: boolean;
   /**
-   * Writes the initial data of the state machine. Afterwards, its applied index is
-   * `snapshot.index`.
+   * Writes the initial data of the state machine to `kv`. Afterwards, the applied index in `kv`
+   * must be `snapshot.index`.
    */
   fill(kv: KvStore): Promise<void>;
 }
@@ -121,7 +127,8 @@ export async function createMemberStore(disk: Disk, member: NewMember): Promise<
 }
 
 /**
- * Checks that createMemberStore would remove nothing except the leftovers of an interrupted call.
+ * Checks that createMemberStore would remove no data, except what an earlier, interrupted call of
+ * createMemberStore has left behind.
  *
  * @throws DamageError
  */

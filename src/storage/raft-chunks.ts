@@ -4,8 +4,8 @@ import type { LogEntry, LogIndex } from '../raft/messages.js';
 import type { BatchOperation, Database } from './disk.js';
 
 /**
- * A chunk contains the records of consecutive entries. Its key is `e` followed by the last index (8
- * bytes, big-endian).
+ * A chunk contains the records of consecutive entries. The key of a chunk is the letter `e`
+ * followed by the index of its last entry (8 bytes, big-endian).
  */
 const CHUNK_RANGE = { gte: Buffer.from('e'), lt: Buffer.from('f') };
 
@@ -16,12 +16,12 @@ export function chunkKey(lastIndex: LogIndex): Buffer {
   return key;
 }
 
-/** Maximum size of a chunk, unless it consists of a single larger entry. */
+/** The maximum size of a chunk. An entry that is larger than this gets a chunk of its own. */
 const MAX_CHUNK_BYTES = 1024 * 1024;
 
 /**
- * The bytes that writing a chunk needs in addition to its records: keys, the state, and LevelDB's
- * fields.
+ * The approximate overhead of writing a chunk, in bytes. It covers the keys, the LogState record
+ * that is part of every write, and the fields that LevelDB adds.
  */
 const WRITE_OVERHEAD_BYTES = 200;
 
@@ -45,14 +45,17 @@ interface Chunk {
  */
 export class RaftChunks {
   /**
-   * The 32-bit sum of the checksums of all chunks. It reveals chunks that are missing, and replaced
-   * chunks that have reappeared.
+   * The 32-bit sum of the checksums of all chunks. Comparing it with the stored sum reveals whether
+   * a chunk is missing, or whether an old chunk has reappeared after it was replaced.
    */
   sum = 0;
   #database: Database;
   /** The chunks in order and without gaps, as they will be on disk after the next write. */
   readonly #chunks: Chunk[] = [];
-  /** The next write replaces the log from this index on. Infinity if it replaces nothing. */
+  /**
+   * The first index at which the next write adds or replaces entries. It is Infinity if there are
+   * no entries to write.
+   */
   #replaceFrom: LogIndex = Infinity;
   /** The consecutive entries to write next, starting at `#replaceFrom`. */
   #staged: LogEntry[] = [];
@@ -72,7 +75,10 @@ export class RaftChunks {
     return all;
   }
 
-  /** Replaces the log from the first of these entries on. */
+  /**
+   * Adds `entries` to the next write. They replace any existing entries whose index is at least
+   * that of `entries[0]`.
+   */
   append(entries: readonly LogEntry[]): void {
     const first = entries[0]!.index;
     this.#replaceFrom = Math.min(this.#replaceFrom, first);
@@ -94,9 +100,10 @@ export class RaftChunks {
   }
 
   /**
-   * Switches to an empty database, and copies the chunks that end after `index` to it. All earlier
-   * operations must already be written. Reads one chunk at a time, and yields the operation that
-   * copies it. `sum` is valid again after the last operation has been yielded.
+   * Switches to `database`, which must be empty, and yields one operation for each chunk that ends
+   * after `index`. Each operation copies its chunk to `database`. The chunks are read one at a
+   * time, so `sum` is not valid until the last operation has been yielded. The caller must first
+   * write all operations that `takeOperations` has returned.
    *
    * @throws CorruptRecordError
    */
@@ -119,7 +126,7 @@ export class RaftChunks {
     this.#replaceFrom = Infinity;
   }
 
-  /** The operations for the collected changes. */
+  /** Returns the operations that write the changes collected since the previous call. */
   takeOperations(): BatchOperation[] {
     this.#cutFrom(this.#replaceFrom);
     this.#replaceFrom = Infinity;

@@ -44,10 +44,13 @@ interface Checkpoint extends Pick<LogState, 'serial' | 'writes'> {
   readonly database: RaftDatabase;
 }
 
-/** A compaction replaces the database if that frees at least this many bytes. */
+/** A compaction replaces the database only if doing so frees at least this many bytes. */
 const MIN_FREED_BYTES = 4 * 1024 * 1024;
 
-/** An upper limit on the size of an encoded LogState. It is enough for more than 100 members. */
+/**
+ * An upper limit on the size of an encoded LogState. The limit is high enough for a cluster of more
+ * than 100 members.
+ */
 const MAX_STATE_BYTES = 1024;
 
 /**
@@ -56,7 +59,7 @@ const MAX_STATE_BYTES = 1024;
  */
 const MAX_GROUP_BYTES = 8 * 1024 * 1024;
 
-/** What a data directory records of the incarnations of its member. */
+/** The information that a data directory stores about the incarnations of its member. */
 export interface IncarnationRecord {
   /** The number of the last incarnation that the cluster may know of, or 0 if there is none. */
   readonly published: number;
@@ -101,9 +104,10 @@ interface Pending {
  * whole. As a result, the log rarely fills LevelDB's write buffer, so LevelDB writes each entry to
  * disk only once (docs/decisions/0028).
  *
- * Invariant: changes reach the disk in the order of the calls, and none resolves before its batch
- * is synced. The checkpoint names a database with all changes that have resolved, and never counts
- * more writes than that database has synced. After a write has failed, no later change succeeds.
+ * Invariant: changes reach the disk in the order of the calls, and no call resolves before its
+ * batch is synced. The database named in the checkpoint file contains the changes of all calls that
+ * have resolved. The write count in that file never exceeds the number of writes that the database
+ * has synced. After a write has failed, no later change succeeds.
  */
 export class RaftStoreOnDisk implements RaftStore {
   readonly #chunks: RaftChunks;
@@ -115,7 +119,10 @@ export class RaftStoreOnDisk implements RaftStore {
   #lastIndex: LogIndex;
   #writes: number;
   #checkpointWrites: number;
-  /** The queue is bounded because Raft stops appending when too many bytes are uncommitted. */
+  /**
+   * The changes that are waiting to be written. The queue cannot grow without limit, because Raft
+   * stops appending when too many bytes are uncommitted.
+   */
   #queue: Pending[] = [];
   #writing: Promise<void> | null = null;
   #replacing: Promise<void> | null = null;
@@ -289,7 +296,7 @@ export class RaftStoreOnDisk implements RaftStore {
       stage: (operations) => operations.push(historyOperation(marker)),
     });
     const { before, after } = this.#chunks.bytesAround(marker.index);
-    // Replace the database only if that frees at least as many bytes as it has to copy.
+    // Replace the database only if doing so frees at least as many bytes as must be copied.
     if (this.#replacing || before < Math.max(this.minFreedBytes, after)) return saved;
     this.#replacing = saved
       .then(() => this.#replaceDatabase())
@@ -330,7 +337,8 @@ export class RaftStoreOnDisk implements RaftStore {
     await this.#replacing?.catch(() => undefined); // the caller of compact() gets the error
     await this.#writing;
     await this.database.close();
-    // Ignore a failure, such as a full disk, because the previous checkpoint remains valid.
+    // Saving the checkpoint can fail, for example on a full disk. Ignore the failure, because the
+    // previous checkpoint remains valid.
     if (this.#writes > this.#checkpointWrites) await this.#saveCheckpoint().catch(() => undefined);
   }
 
@@ -429,8 +437,8 @@ export class RaftStoreOnDisk implements RaftStore {
   }
 
   /**
-   * Copies the log to `successor`, and then makes the checkpoint name that database. At that moment
-   * both databases have the same log.
+   * Copies the log to `successor`, and then records the name of `successor` in the checkpoint file.
+   * When the file is replaced, both databases hold the same log.
    *
    * @param state the last state that was written
    */
@@ -509,9 +517,12 @@ function readRecord(path: string, database: Database, key: Buffer, what: string)
  * Checks that the unreadable end of a write-ahead log contains only the last write. A write begins
  * only after the previous one is synced, so a crash can leave only the last write incomplete, and
  * that write was not acknowledged. If another write follows an unreadable one, the disk has damaged
- * a synced write. To tell writes apart, this function searches for LogState records, because each
- * write stores its sequence number in one. A client's value cannot be mistaken for a LogState,
- * because clients do not know the log's random `serial`, which every LogState contains.
+ * a synced write.
+ *
+ * Each write includes a LogState record that holds the write's sequence number, so this function
+ * tells writes apart by searching for those records. A value that a client has stored cannot be
+ * mistaken for a LogState, because every LogState contains the log's random `serial`, and clients
+ * do not know that number.
  */
 function assertOnlyLastWrite({ path, offset, before, after }: UnreadableEnd, serial: number): void {
   const writesIn = (batches: Buffer): number[] => {

@@ -8,14 +8,15 @@ import { MEMBER_FILE } from './member-store.js';
 import { CHECKPOINT_FILE } from './raft-store.js';
 
 /*
- * Empties a data directory for a new member. The directory may be a mount point, so the data are
- * moved to a folder inside it, which is itself a complete data directory. The folder has the suffix
- * PARTIAL until everything has been moved. After a crash, `finishSettingAside` completes the move.
+ * This module empties a data directory for a new member. The directory cannot be renamed, because
+ * it may be a mount point. Instead, the data are moved to a subfolder, which can then itself be
+ * used as a data directory. The subfolder's name has the suffix PARTIAL until everything has been
+ * moved. After a crash, `finishSettingAside` completes the move.
  */
 
 /**
- * The folder that holds the most recently set-aside data. Data that were set aside earlier are
- * deleted.
+ * The folder for data that have been set aside. Each time data are set aside, the previous contents
+ * of this folder are deleted.
  */
 export const SET_ASIDE = 'set-aside';
 const DISCARDED = 'discarded';
@@ -60,8 +61,8 @@ async function moveTo(folder: string, { dataDir, walDir }: Directories): Promise
   try {
     for (const name of [MEMBER_FILE, CHECKPOINT_FILE, ...KV_DATABASES]) await move(dataDir, name);
     for (const name of RAFT_DATABASES) await move(logDir, name);
-    // Handle the partial folder in the data directory last. If a crash interrupts this loop, that
-    // folder then still exists and shows that the move is not finished.
+    // Handle `dataDir` last. If a crash interrupts this loop, the partial folder in `dataDir` still
+    // exists, and shows that the move is not finished.
     for (const directory of [logDir, dataDir]) {
       if (!(await exists(partialIn(directory)))) continue;
       const replaced = folder === DISCARDED ? partialIn(directory) : join(directory, folder);

@@ -6,9 +6,11 @@ import { SnapshotStreamError } from './errors.js';
 import { KvStoreOnDisk, type KvView, TABLES } from './kv-store.js';
 
 /**
- * Encodes a key space as the SnapshotChunk messages that a leader sends. Each has a checksum.
+ * Encodes a key space as the SnapshotChunk messages that a leader sends. Each message has a
+ * checksum.
  *
- * @throws DamageError if the data are damaged. It is always thrown before the last chunk is yielded
+ * @throws DamageError if the data are damaged. The error is always thrown before the last chunk is
+ *   yielded.
  */
 export async function* snapshotChunks(view: KvView): AsyncGenerator<Buffer, undefined> {
   for (const table of TABLES) {
@@ -25,8 +27,8 @@ export async function* snapshotChunks(view: KvView): AsyncGenerator<Buffer, unde
 }
 
 /**
- * Writes the chunks of a snapshot to a new database. Rejects with SnapshotStreamError when they are
- * damaged or incomplete.
+ * Writes the chunks of a snapshot to a new database. Its methods reject with SnapshotStreamError if
+ * a chunk is damaged or the snapshot is incomplete.
  */
 export class SnapshotWriter implements IncomingSnapshot {
   #isComplete = false;
@@ -41,7 +43,8 @@ export class SnapshotWriter implements IncomingSnapshot {
   /**
    * Opens a new database, after removing the leftovers of an earlier transfer.
    *
-   * @param check rejects if the complete data must not be installed
+   * @param check a function that is called once the whole snapshot has been written. It rejects if
+   *   the snapshot must not be installed.
    */
   static async open(
     disk: Disk,

@@ -7,8 +7,8 @@
 import { TestCluster, type TestClusterOptions } from './test-cluster.js';
 
 /**
- * Starts a cluster and waits, in simulated time, for its first leader. The same seed and the same
- * calls give the same run.
+ * Starts a cluster and waits, in simulated time, until it has elected a leader. A test that uses
+ * the same seed and makes the same calls behaves identically on every run.
  */
 export function testCluster(options: TestClusterOptions = {}): Promise<TestCluster> {
   return TestCluster.start(options);

@@ -11,8 +11,9 @@ import { silentLogger } from '../lib/logger.js';
 import type { Member } from '../member/member.js';
 
 /**
- * An in-memory version of the link that connects an embedded node's channels to its member. Frames
- * are delivered through the receiver's clock, so their timing depends on nothing else.
+ * An in-memory version of the link between the channels of an embedded node and the node's member.
+ * The delivery of each frame is scheduled on the receiver's clock, so that clock alone determines
+ * when the frame arrives.
  */
 export class MemoryLink implements Link {
   connection: MemberConnection | null = null;
@@ -24,8 +25,8 @@ export class MemoryLink implements Link {
   connect(services: LocalServices, scheduler: TurnScheduler, clock = this.clock): void {
     const budget = new MemoryBudget({ scheduler });
     const socket = new MemorySocket(this.clock, clock);
-    // The session needs no variable, because the listeners that it adds to the socket keep it
-    // alive.
+    // There is no need to keep a reference to the session. It adds listeners to the socket, and
+    // those listeners prevent it from being garbage-collected.
     new NodeSession(socket.peer, { clock, services: () => services, budget: () => budget });
     this.connection = new MemberConnection(socket, this.clock, () => undefined);
   }
@@ -37,7 +38,7 @@ export class MemoryLink implements Link {
     this.connect(new LocalServices(tables, maxRequestBytes, silentLogger), member.scheduler, clock);
   }
 
-  /** Ends all open calls at once, as the end of the member's process does. */
+  /** Ends all open calls immediately, as if the member's process had exited. */
   disconnect(): void {
     const { connection } = this;
     this.connection = null;

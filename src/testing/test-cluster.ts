@@ -20,7 +20,7 @@ import { TestMember } from './test-member.js';
  * | code              | meaning                                                                   |
  * |-------------------|---------------------------------------------------------------------------|
  * | TESTING_TOO_LONG  | a condition was not fulfilled within the limit of simulated time          |
- * | TESTING_BAD_CALL  | an unknown member or option, or a second advance() during the first       |
+ * | TESTING_BAD_CALL  | an unknown member or option, or two calls that advance time at once       |
  */
 export class TestingError extends RaftkvError {
   /** The kind of the error. */
@@ -40,8 +40,8 @@ export interface TestClusterOptions {
   /** Seed of all random decisions. Default: 1. */
   readonly seed?: number;
   /**
-   * The delay and faults of the network, for every request and response between members. Default: 1
-   * ms mean delay, no loss and no duplicates.
+   * The delay and the faults that the network applies to every request and response between
+   * members. By default, the mean delay is 1 ms, and no message is lost or duplicated.
    */
   readonly network?: {
     /** The mean delay of a message, in milliseconds. */
@@ -55,7 +55,7 @@ export interface TestClusterOptions {
   readonly electionTimeoutMs?: number;
   /** In milliseconds. Default: 100, as in a real member. */
   readonly heartbeatIntervalMs?: number;
-  /** Receives a line for every event, for debugging. */
+  /** Called with a line of text for every simulated event. Use it for debugging. */
   readonly trace?: (line: string) => void;
 }
 
@@ -93,16 +93,16 @@ function timeLimitMs(options: TimeLimit = {}): number {
 /** Selects a member by its position (0, 1, ...) or by its name (`n1`, `n2`, ...). */
 export type MemberName = number | string;
 
-/** Default limit of waits, in simulated milliseconds. */
+/** The default for `TimeLimit.limitMs`, in simulated milliseconds. */
 const LIMIT_MS = 60_000;
 const CLUSTER_ID = 0xc0ff_ee00_0000_0001n;
 const FIRST_MEMBER_ID = 0x8e9e_05c5_2164_6900n;
 
 /**
- * A cluster of real members in memory: real consensus, state machine, storage formats and services,
- * with simulated time, disks and network. A seed determines everything random. Time passes only
- * during advance(), run(), until() and settle(). If you await a request to the cluster directly,
- * without passing it to run(), it therefore hangs forever.
+ * A cluster that runs in memory. Its members use the real consensus, state machine, storage formats
+ * and services, but time, disks and the network are simulated. A seed determines all random
+ * decisions. Time passes only during advance(), run(), until() and settle(). A request to the
+ * cluster therefore hangs forever if you await it directly instead of passing it to run().
  */
 export class TestCluster implements AsyncDisposable {
   /** Simulated time. Give it to application code that waits or measures time. */
@@ -195,8 +195,9 @@ export class TestCluster implements AsyncDisposable {
   }
 
   /**
-   * A coordinator that uses only this member, like an application with an embedded member. Without
-   * `member`, it uses all members, like a client over the network.
+   * Creates a coordinator. If `member` is given, the coordinator uses only that member, like an
+   * application with an embedded member. Otherwise it uses all members, like a client that connects
+   * over the network.
    */
   coordinator(member?: MemberName, options: CoordinatorOptions = {}): Coordinator {
     const client = this.#connect(member);
@@ -221,7 +222,10 @@ export class TestCluster implements AsyncDisposable {
     return client;
   }
 
-  /** Disconnects the groups from each other. Members that are in no group form one more group. */
+  /**
+   * Disconnects the given groups of members from each other. All unlisted members form one
+   * additional group.
+   */
   partition(...groups: readonly (readonly MemberName[])[]): void {
     const groupByMember = this.#members.map(() => groups.length);
     for (const [number, group] of groups.entries()) {
@@ -241,8 +245,8 @@ export class TestCluster implements AsyncDisposable {
   }
 
   /**
-   * Stops a member as a power failure does: writes without sync may be lost. Its clients get a
-   * connection error.
+   * Stops a member as if its power had failed, so writes that were not synced may be lost. The
+   * clients of the member get a connection error.
    */
   crash(member: MemberName): void {
     const found = this.#member(member);
@@ -251,8 +255,8 @@ export class TestCluster implements AsyncDisposable {
   }
 
   /**
-   * Restarts a crashed member with the remaining data on its disk. It is ready some simulated
-   * milliseconds later.
+   * Restarts a crashed member from the data that is left on its disk. The member is ready a few
+   * simulated milliseconds later.
    */
   restart(member: MemberName): void {
     const found = this.#member(member);
@@ -260,7 +264,7 @@ export class TestCluster implements AsyncDisposable {
     found.boot();
   }
 
-  /** Advances simulated time by `ms`, and runs everything that happens in it. */
+  /** Advances simulated time by `ms`, and runs all events that are due during that time. */
   async advance(ms: number): Promise<void> {
     await this.#drive(ms, () => false);
   }
@@ -298,14 +302,17 @@ export class TestCluster implements AsyncDisposable {
     }
   }
 
-  /** Advances time until there is a leader, and all running members that it can reach follow it. */
+  /**
+   * Advances time until a leader exists and is followed by every running member that the leader can
+   * reach.
+   */
   async settle(options?: TimeLimit): Promise<void> {
     await this.until(() => this.#isSettled(), options);
   }
 
   /**
-   * Closes all coordinators, which release their locks and leases, and stops the cluster. May be
-   * called twice.
+   * Closes all coordinators, so that they release their locks and leases, and then stops the
+   * cluster. Calling it again has no effect.
    */
   async close(): Promise<void> {
     if (this.#isClosed) return;

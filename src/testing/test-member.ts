@@ -11,7 +11,7 @@ import { Volume } from './simulation/volume.js';
 
 /** Typical latencies of an SSD. */
 const DISK: DiskSpeed = { writeMs: 0.1, syncMs: 1 };
-/** Mean delay of timers, in milliseconds. */
+/** The mean time by which a timer fires late, in milliseconds. */
 const JITTER_MS = 0.5;
 
 export interface TestMemberParts {
@@ -22,12 +22,12 @@ export interface TestMemberParts {
   readonly random: SeededRandom;
 }
 
-/** A machine of a test cluster with its disk. It runs a member while it is up. */
+/** One machine of a test cluster, including its disk. While the machine is up, it runs a member. */
 export class TestMember {
   readonly name: string;
   readonly #parts: TestMemberParts;
   readonly #volume: Volume;
-  /** Connected while `member` runs. */
+  /** The link through which clients reach the member. It is connected while `member` runs. */
   readonly link: MemoryLink;
   /** Null while the machine is down or the member is starting. */
   member: Member | null = null;
@@ -49,7 +49,9 @@ export class TestMember {
     return this.#parts.machine.status === 'up';
   }
 
-  /** Starts a member on the machine. It is ready when it has read its disk. */
+  /**
+   * Starts a member on the machine. The member is ready once it has read its data from the disk.
+   */
   boot(): void {
     const { machine, options, scheduler, network, random } = this.#parts;
     machine.start();

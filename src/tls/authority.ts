@@ -29,7 +29,7 @@ const PRIVATE = 0o600;
 
 /** The owner of a certificate: a member or a client. */
 export interface CertificateOwner {
-  /** The name of its folder, and the common name of its certificate. */
+  /** The name of the owner's folder, which is also the common name in the owner's certificate. */
   readonly name: string;
   /** The host names and IP addresses of a member. A client has none. */
   readonly hosts: readonly string[];
@@ -42,8 +42,9 @@ export interface Issued extends CertificateOwner {
 }
 
 /**
- * The certificate authority of `raftkv certs`: a directory with `ca.crt` and `ca.key`, and a folder
- * for each member and client. Invariant: no method replaces a private key or `ca.crt`.
+ * The certificate authority that `raftkv certs` manages. It is stored in a directory that contains
+ * `ca.crt`, `ca.key`, and one folder for each member or client. Invariant: no method replaces a
+ * private key or `ca.crt`.
  */
 export class Authority {
   private constructor(
@@ -122,8 +123,8 @@ export class Authority {
       await createFile(files.key, keyPem, PRIVATE);
       await createFile(files.cert, cert, PUBLIC);
       await createFile(files.ca, await readFile(authorityFiles(this.directory).cert), PUBLIC);
-      // Make the folder readable for everyone, because only the key is secret. A member that runs
-      // as another user then needs to own only the key file.
+      // Make the folder readable for everyone, because only the key is secret. If a member runs as
+      // a different user, only the key file then has to be owned by that user.
       await chmod(draft, 0o755);
       await syncFile(draft);
       await renameFile(draft, join(this.directory, owner.name));
@@ -191,7 +192,8 @@ export function listIssued(directory: string): Promise<Issued[]> {
 }
 
 /**
- * Writes the key and the certificate in `folder` to `path`, as PKCS #12. Returns the new password.
+ * Writes the key and the certificate from `folder` to a PKCS #12 file at `path`. Returns the newly
+ * generated password that protects the file.
  * @throws TlsFileError, or the error of the file system
  */
 export async function exportIssued({ name, folder }: Issued, path: string): Promise<string> {
@@ -221,7 +223,7 @@ function namesIn(directory: string): string[] {
 
 /**
  * Returns the hosts that were requested for the certificate, without the LOCAL_HOSTS that were
- * added automatically. The first host is always kept, even if it is one of them.
+ * added automatically. The first host is always kept, even if it is in LOCAL_HOSTS.
  */
 function requestedHosts({ subjectAltName }: X509Certificate): string[] {
   return (subjectAltName?.split(', ') ?? [])

@@ -13,14 +13,14 @@ import { type Logger, silentLogger } from '../lib/logger.js';
 import { reloading } from './reloading.js';
 
 /**
- * A certificate, key or revocation list is unusable. The message is one line with the option, the
- * file and the reason.
+ * A certificate, key or revocation list is unusable. The message is one line that gives the
+ * command-line option, the path of the file, and the reason.
  */
 export class TlsFileError extends RaftkvError {
   readonly code = 'TLS_BAD_FILE';
 }
 
-/** An error of OpenSSL. `reason` is its text without the codes. */
+/** An error from OpenSSL. `reason` is the error message without OpenSSL's error codes. */
 export type TlsError = Error & { reason?: string; code?: string };
 
 /** Provides certificates and settings for TLS handshakes. */
@@ -34,8 +34,9 @@ const SOON_MS = 7 * 86_400_000;
 const WARN_EVERY_MS = 86_400_000;
 
 /**
- * Certificates from files, which can be renewed without a restart. Rejects with TlsFileError if a
- * file is missing or unreadable, if files do not match, or if the certificate has expired.
+ * Loads certificates from files. The files are reloaded when they change, so certificates can be
+ * renewed without a restart. Rejects with TlsFileError if a file is missing or unreadable, if the
+ * key does not match the certificate, or if the certificate has expired.
  */
 export async function openTlsFiles(
   files: TlsFiles,
@@ -105,9 +106,9 @@ export interface TlsFiles {
   readonly ca: NamedFile | null;
 }
 
-/** Cipher suites and versions that are permitted for all connections. */
+/** The permitted cipher suites and TLS versions. These rules apply to all connections. */
 export interface TlsRules {
-  /** In OpenSSL's notation, or null for Node's default. */
+  /** The cipher suites in OpenSSL's notation, or null for Node's default. */
   readonly ciphers: string | null;
   readonly minVersion: SecureVersion;
   readonly maxVersion: SecureVersion;
@@ -123,7 +124,8 @@ export const DEFAULT_RULES: TlsRules = {
 export interface TlsMaterial {
   readonly context: SecureContext;
   /**
-   * Expiry of this member's certificate, in milliseconds since 1970. Null without a certificate.
+   * When this member's certificate expires, in milliseconds since 1970. Null if the member has no
+   * certificate.
    */
   readonly expiresAt: number | null;
   /** This member's certificate with its chain, and the authorities in `TlsFiles.ca`. */
@@ -132,7 +134,7 @@ export interface TlsMaterial {
 
 export interface CertificateInUse {
   readonly file: string;
-  /** Such as `O=example, CN=n1`. */
+  /** The certificate's subject, such as `O=example, CN=n1`. */
   readonly subject: string;
   /** In hexadecimal. */
   readonly serial: string;
@@ -140,7 +142,11 @@ export interface CertificateInUse {
   readonly expiresAt: number;
 }
 
-/** Checks that the files match each other. @throws TlsFileError */
+/**
+ * Builds the TlsMaterial from the contents of the files, and checks that the key matches the
+ * certificate.
+ * @throws TlsFileError
+ */
 export function createMaterial(
   files: TlsFiles,
   bytes: Readonly<Record<keyof TlsFiles, Buffer | null>>,
@@ -157,8 +163,8 @@ export function createMaterial(
   const options: SecureContextOptions = {
     ...(bytes.cert && bytes.key ? { cert: bytes.cert, key: bytes.key } : {}),
     ca: bytes.ca ?? [...rootCertificates],
-    // As in etcd, every authority in the file is trusted, even an intermediate one without its
-    // root.
+    // As in etcd, every authority in the CA file is trusted, even an intermediate authority whose
+    // root is not in the file.
     allowPartialTrustChain: true,
     honorCipherOrder: true,
     ...(rules.ciphers === null ? {} : { ciphers: rules.ciphers }),
@@ -187,7 +193,7 @@ export function named({ option, path }: NamedFile): string {
 
 const PEM = /-----BEGIN CERTIFICATE-----[\s\S]+?-----END CERTIFICATE-----/g;
 
-/** @throws TlsFileError unless the file has at least one certificate, and all are valid PEM */
+/** @throws TlsFileError if the file contains no PEM certificate, or contains an invalid one */
 export function parseCertificates(
   file: NamedFile,
   bytes: Buffer | null,

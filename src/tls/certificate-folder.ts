@@ -1,6 +1,9 @@
 import { join } from 'node:path';
 
-/** Paths of PEM files: a certificate, its key, and the authorities that its owner trusts. */
+/**
+ * The paths of three PEM files, which contain a certificate, its key, and the certificates of the
+ * trusted authorities.
+ */
 export interface CertificateFolder {
   readonly cert: string;
   readonly key: string;
@@ -8,8 +11,9 @@ export interface CertificateFolder {
 }
 
 /**
- * The files in a folder of `raftkv certs`, `--tls-dir` or `--cert-dir`. They have the names that
- * Kubernetes and cert-manager use in a Secret.
+ * Returns the paths of the files in a folder that was created by `raftkv certs`, or that is passed
+ * to `--tls-dir` or `--cert-dir`. The file names are the ones that Kubernetes and cert-manager use
+ * in a Secret.
  */
 export function filesIn(folder: string): CertificateFolder {
   return {

@@ -8,8 +8,8 @@ import type { ClientTls } from './port-tls.js';
 /** How a client secures a connection. */
 export interface HandshakeTls extends ClientTls {
   /**
-   * The certificate of the server must be valid for this host. It may differ from the address of
-   * the connection.
+   * The host for which the server's certificate must be valid. This host may differ from the
+   * address that the client connects to.
    */
   readonly host: string;
 }
@@ -55,10 +55,11 @@ function awaitHandshake(socket: Socket, secure: TLSSocket): Promise<string | nul
   return new Promise((resolve) => {
     secure
       .once('secureConnect', () => resolve(null))
-      // This listener is never removed, so that later errors are not unhandled.
+      // This listener is never removed, so that errors after the handshake are handled too.
       .on('error', (error: Error) => resolve(whyFailed(error)))
-      // If the underlying socket has an error, such as a timeout, this end closed the connection,
-      // so report that error. Otherwise the peer closed it.
+      // An error on the underlying socket, such as a timeout, means that our side closed the
+      // connection. In that case, report the error. Otherwise, report that the peer closed the
+      // connection.
       .once('close', () => resolve(socket.errored?.message ?? closed));
   });
 }

@@ -19,7 +19,10 @@ export const Tag = {
   SET: 0x31,
 } as const;
 
-/** Splits `bytes` into values. @throws RangeError if they are incomplete or not DER */
+/**
+ * Splits `bytes` into DER values.
+ * @throws RangeError if a value is incomplete or is not valid DER
+ */
 export function readDer(bytes: Buffer): DerValue[] {
   const values: DerValue[] = [];
   let at = 0;

@@ -22,16 +22,20 @@ const HANDSHAKE_RECORD = 0x16;
 const RECORD_HEADER_BYTES = 5;
 const MAX_RECORD_BYTES = 2 ** 14;
 
-/** Listeners for all URLs of a port, with or without TLS. */
+/**
+ * The listeners that `openListeners` has opened for a list of URLs. Each URL may or may not use
+ * TLS.
+ */
 export interface OpenListeners extends Omit<Listener, 'port'> {
-  /** The URLs with the ports that were actually bound, even if port 0 was requested. */
+  /** The URLs that are being listened on. A requested port 0 is replaced by the actual port. */
   readonly addresses: readonly string[];
 }
 
 /**
- * Listens on `http://host:port`, `https://host:port`, `unix://path` and `unixs://path`. If the same
- * address is given with and without TLS, the first byte of each connection shows whether it uses
- * TLS. On failure, it closes all listeners and rejects with ListenError.
+ * Listens on URLs of the forms `http://host:port`, `https://host:port`, `unix://path` and
+ * `unixs://path`. If the same address is given both with and without TLS, the first byte of each
+ * connection shows whether that connection uses TLS. On failure, this function closes all listeners
+ * and rejects with ListenError.
  */
 export async function openListeners(
   urls: readonly string[],
@@ -80,10 +84,11 @@ function withoutScheme(url: string): string {
 const HANDSHAKE_MS = 30_000;
 
 /**
- * Paces TLS handshakes. Node answers a ClientHello as soon as it is complete, which blocks the
- * event loop for milliseconds. This queue therefore passes on only one complete ClientHello per
- * turn of the event loop, so that heartbeats continue. Each port has its own queue, in which hosts
- * take turns, so that members do not wait behind clients or unauthenticated callers.
+ * Paces TLS handshakes. Node answers a ClientHello as soon as the whole message has arrived, and
+ * computing the answer blocks the event loop for milliseconds. This queue therefore hands Node only
+ * one complete ClientHello per turn of the event loop, so that Raft heartbeats continue. Each port
+ * has its own queue, and within a queue the remote hosts take turns. As a result, members do not
+ * wait behind clients or unauthenticated callers.
  */
 export class HandshakeQueue {
   /**
@@ -173,7 +178,7 @@ export class TlsAcceptor {
     else if (!socket.destroyed) this.options.onSecure(socket);
   }
 
-  /** Resolves to the reason for a rejection, or to null. */
+  /** Resolves to the reason why the client must be rejected, or to null if it is accepted. */
   async #check(socket: TLSSocket): Promise<string | null> {
     const { revocations, checkClient } = this.options;
     const refusal = await checkClient(socket);

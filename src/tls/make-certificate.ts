@@ -55,9 +55,9 @@ export interface CertificateRequest {
    * limit.
    */
   readonly pathLength?: number;
-  /** The default is a self-signed certificate. */
+  /** The signer of the certificate. If it is omitted, the certificate is self-signed. */
   readonly issuer?: Issuer;
-  /** Default: both usages. */
+  /** Whether the certificate may be used by a server, by a client, or by both. Default: both. */
   readonly usages?: readonly ('server' | 'client')[];
 }
 
@@ -79,7 +79,7 @@ export function makeCertificate(request: CertificateRequest): MadeCertificate {
   };
 }
 
-/** Creates a certificate for an existing key, as PEM. */
+/** Creates a certificate for an existing key, and returns the certificate as PEM. */
 export function signCertificate(
   request: CertificateRequest & { readonly issuer: Issuer },
   publicKey: KeyObject,
@@ -153,14 +153,14 @@ function usageExtensions({
     const limit = pathLength === undefined ? ABSENT : derInteger(Buffer.of(pathLength));
     return [
       extension(OID.basicConstraints, true, sequence(TRUE, limit)),
-      // keyCertSign and cRLSign
+      // The bit string sets the key usages keyCertSign and cRLSign.
       extension(OID.keyUsage, true, der(Tag.BIT_STRING, Buffer.of(1, 0x06))),
     ];
   }
   const purposes = usages.map((usage) => derOid(OID[`${usage}Auth`]));
   return [
     extension(OID.basicConstraints, true, sequence()),
-    // digitalSignature
+    // The bit string sets the key usage digitalSignature.
     extension(OID.keyUsage, true, der(Tag.BIT_STRING, Buffer.of(7, 0x80))),
     extension(OID.extendedKeyUsage, false, sequence(...purposes)),
     hosts.length === 0
@@ -192,12 +192,12 @@ function addressBytes(address: string): Buffer {
 export const CLOCK_TOLERANCE_MS = 5 * 60_000;
 
 /**
- * Creates a self-signed certificate at the first start, and a new one when it has expired.
- * Connections are encrypted, but the identity of the server is not verified. Rejects with
- * TlsFileError.
+ * Creates a self-signed certificate, unless `directory` already contains one that has not expired.
+ * With such a certificate, connections are encrypted, but the identity of the server is not
+ * verified. Rejects with TlsFileError if the certificate cannot be created.
  *
  * @param directory `fixtures/client` or `fixtures/peer` in the data directory, as in etcd
- * @returns the paths of the files
+ * @returns the paths of the certificate file and the key file
  */
 export async function autoTls(directory: string, hosts: readonly string[], validityYears: number) {
   const files = { cert: join(directory, 'cert.pem'), key: join(directory, 'key.pem') };

@@ -23,7 +23,10 @@ export function readPeerCertificate(socket: TLSSocket): PeerCertificate | null {
   return certificate?.raw === undefined ? null : certificate;
 }
 
-/** The common name in the client's certificate. Null without a verified certificate. */
+/**
+ * Returns the common name in the client's certificate, or null if the client has no verified
+ * certificate.
+ */
 export function verifiedCommonName(socket: TLSSocket): string | null {
   const certificate = socket.authorized ? readPeerCertificate(socket) : null;
   return certificate && readCommonName(certificate);
@@ -105,8 +108,9 @@ function isGoodFor(certificate: PeerCertificate, host: string): boolean {
 }
 
 /**
- * etcd's check of the origin of a peer connection: if the certificate names addresses or hosts, the
- * connection must come from one of them. Resolves to the reason for a rejection, or to null.
+ * Checks where a peer connection comes from, as etcd does. If the certificate lists addresses or
+ * hosts, the connection must come from one of them. Resolves to the reason for rejecting the
+ * connection, or to null if it passes the check.
  */
 export async function wrongOriginReason(socket: TLSSocket): Promise<string | null> {
   // Unix sockets have no addresses, and their clients run on this machine.
@@ -136,12 +140,13 @@ export async function wrongOriginReason(socket: TLSSocket): Promise<string | nul
 const SERVER_USAGES: readonly string[] = ['1.3.6.1.5.5.7.3.1', '2.5.29.37.0'];
 
 /**
- * Checks that a certificate belongs to the member whose peer URLs have these hosts. Returns the
- * reason if the check fails, and otherwise null. The same authority may also sign certificates for
- * clients and other servers, so the certificate must name the member's host and be valid for a
- * server.
+ * Checks that a certificate belongs to a particular member. Returns the reason if the check fails,
+ * and otherwise null. A trusted signature is not enough, because the authority that signs the
+ * members' certificates may also sign certificates for clients and other servers. The certificate
+ * must therefore name the member's host and be valid for use by a server.
  *
- * @param hosts null for a caller that does not say which member it is
+ * @param hosts the hosts in the member's peer URLs, or null if the caller does not say which member
+ *   it is
  */
 export function notMemberReason(
   certificate: PeerCertificate,

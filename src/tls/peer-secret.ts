@@ -12,14 +12,18 @@ import { type Loader, OpenConnections, reloading } from './reloading.js';
 import { deriveKey, KEY_ID_BYTES, type SecretKey } from './secret-key.js';
 
 /*
- * Members that share a secret use TLS with a key derived from it (docs/decisions/0030). They
- * select the key with a plaintext greeting, which does not authenticate either end:
+ * Members that share a secret use TLS with a key derived from it (docs/decisions/0030). They select
+ * the key with a plaintext greeting, which does not authenticate either end:
  *
- *   caller    HELLO, ids of its two keys (or twice the id of its only one)
- *   listener  id of a key that both have, or OTHER_SECRET, or NO_SECRET
+ *   1. The caller sends HELLO and the ids of its two keys. If it has only one key, it sends that
+ *      key's id twice.
+ *   2. The listener answers with the id of a key that both ends have. If there is no such key, it
+ *      answers with OTHER_SECRET, or with NO_SECRET if it has no secret at all.
  */
 
-/** Begins the greeting. It differs from the start of HTTP/2, which is `PRI * HTTP/2.0`. */
+/**
+ * The first bytes of the greeting. They differ from `PRI * HTTP/2.0`, the first bytes of HTTP/2.
+ */
 const HELLO = Buffer.from('RAFTKV/2');
 /** The greeting of a caller that runs release 0.2.0 with a secret. */
 const OUTDATED_HELLO = Buffer.from('RAFTKV/1');
@@ -39,7 +43,9 @@ const WRONG_PROTOCOL = {
 };
 const SAME_FILE = 'give all members the same --peer-secret-file';
 
-/** One secret, or two while it is being replaced. */
+/**
+ * A member normally has one secret. It has two while an old secret is being replaced by a new one.
+ */
 export type Secrets = readonly [string] | readonly [string, string];
 type Keys = readonly [SecretKey, ...SecretKey[]];
 
@@ -71,7 +77,8 @@ export class PeerSecret {
       },
       logger,
     );
-    // Concurrent handshakes share one read, so a new key is derived only once.
+    // Concurrent handshakes share a single reload of the secrets, so the key for a new secret is
+    // derived only once.
     let loading: Promise<Keys> | null = null;
     const keys = () => (loading ??= load().finally(() => (loading = null)));
     return new PeerSecret(keys, isOptional, logger);
@@ -109,8 +116,9 @@ export class PeerSecret {
 }
 
 /**
- * Sends the greeting, and reads the answer. A peer with release 0.2.0 closes the connection when it
- * receives this greeting, and logs a misleading reason, so the error here includes upgrade advice.
+ * Sends the greeting and reads the answer. A peer that runs release 0.2.0 closes the connection
+ * when it receives this greeting, and writes a misleading reason to its own log. The error that
+ * this function throws therefore includes advice on upgrading that peer.
  */
 async function greet(socket: Socket, greeting: Buffer): Promise<Buffer> {
   try {
@@ -123,8 +131,9 @@ async function greet(socket: Socket, greeting: Buffer): Promise<Buffer> {
 }
 
 /**
- * Performs the listener's side of the handshake, even if this member has no secret. Rejects with
- * the reason, or with DisconnectedError.
+ * Performs the listener's side of the handshake. This is needed even if this member has no secret.
+ * Rejects with DisconnectedError if the caller disconnects, and with an error that gives the reason
+ * if the handshake fails in another way.
  */
 export function acceptCaller(socket: Socket, secret: PeerSecret | null): Promise<Socket> {
   return withinTime(socket, async () => {

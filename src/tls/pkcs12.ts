@@ -22,10 +22,10 @@ const OID = {
 const BLOCK_BYTES = 64;
 
 /**
- * Encodes a certificate and its key in the format that browsers import (RFC 7292). Node.js encrypts
- * the key.
+ * Encodes a certificate and its private key in PKCS #12 (RFC 7292), the format that browsers
+ * import. The encryption of the private key is left to Node.js.
  *
- * @param password must be random, because it is hashed only once and guessing is therefore cheap
+ * @param password must be random. It is hashed only once, so an attacker can test guesses cheaply
  */
 export function pkcs12(
   name: string,

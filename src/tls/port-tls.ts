@@ -22,7 +22,7 @@ import { RevocationList } from './revocation-list.js';
 
 /** The TLS options of one port of a member: the client port or the peer port. */
 export interface TlsPlan {
-  /** The server certificate and its key. Either both are given or none. */
+  /** The server certificate and its key. Either both are given or neither is. */
   readonly cert: NamedFile | null;
   readonly key: NamedFile | null;
   /** The certificate that this member presents when it connects to a server. */
@@ -31,8 +31,8 @@ export interface TlsPlan {
   readonly ca: NamedFile | null;
   readonly crl: NamedFile | null;
   /**
-   * Whether to create a self-signed certificate if none is given. In that case servers are not
-   * verified.
+   * Whether to create a self-signed certificate if none is given. If this is true, the member does
+   * not verify the certificates of the servers that it connects to.
    */
   readonly isAuto: boolean;
   readonly autoValidityYears: number;
@@ -121,8 +121,8 @@ export async function openTls(
           untrustedReason(socket) ?? notAllowedReason(socket.getPeerCertificate(), allowed);
         return refusal ?? (plan.checksOrigin ? wrongOriginReason(socket) : null);
       },
-      // If a list of allowed names is configured, that list is checked instead of comparing the
-      // certificate with the peer URLs.
+      // If a list of allowed names is configured, the certificate is not compared with the peer
+      // URLs. `checkClient` checks it against that list instead.
       checkMember: (certificate, hosts) =>
         requiresClientCertificate && !hasAllowList(allowed)
           ? notMemberReason(certificate, hosts)
@@ -138,8 +138,8 @@ export async function openTls(
 }
 
 /**
- * Cipher suites that Go and OpenSSL have in common, by their names in Go. Suites of TLS 1.3 have
- * the same names in both, and are always allowed.
+ * Maps Go's name to OpenSSL's name for each cipher suite that both support. The TLS 1.3 suites are
+ * not listed, because they have the same names in both and are always allowed.
  */
 const OPENSSL_NAMES: Readonly<Record<string, string>> = {
   TLS_RSA_WITH_AES_128_CBC_SHA: 'AES128-SHA',

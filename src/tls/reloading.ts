@@ -4,7 +4,9 @@ import { asError } from '../lib/errors.js';
 import { LimitedLog, type Logger } from '../lib/logger.js';
 import { remoteIp } from '../net/peer-address.js';
 
-/** How a value is made from files. Both functions throw if the files are unusable. */
+/**
+ * Describes how to make a value from files. `read` and `create` throw if the files are unusable.
+ */
 export interface Loader<Content, T> {
   /** The log messages for a successful and for a failed reload. */
   readonly reloaded: string;
@@ -15,9 +17,10 @@ export interface Loader<Content, T> {
 }
 
 /**
- * Returns a function that rereads the files and returns the value made from them. It is called for
- * each handshake, as in etcd, so that the files can change without a restart. If the files are
- * unusable, for example in the middle of a renewal, the previous value remains in use.
+ * Returns a function that rereads the files and returns the value made from them. That function is
+ * called for each handshake, so that the files can change without a restart, as in etcd. If the
+ * files are unusable, for example in the middle of a certificate renewal, the previous value
+ * remains in use.
  */
 export async function reloading<Content, T>(
   { reloaded, failed, files, read, create }: Loader<Content, T>,
@@ -47,8 +50,8 @@ export async function reloading<Content, T>(
 const RECHECK_MS = 1_000;
 
 /**
- * Reloads a value regularly while connections are open, and closes the connections that the new
- * value forbids.
+ * Rechecks open connections at regular intervals. Each time, it reloads a value, such as the list
+ * of secrets, and closes every connection that is no longer allowed according to that value.
  */
 export class OpenConnections<T> {
   readonly #checks = new Map<Socket, (value: T) => string | null>();

@@ -7,10 +7,10 @@ import { certificateChain } from './peer-certificate.js';
 import { OpenConnections } from './reloading.js';
 
 /**
- * The revoked certificates of one port, for connections in both directions. The file is read for
- * each handshake. It is also read regularly, to close connections whose certificate was revoked
- * after the handshake. While the file is unusable, new connections are rejected and open ones
- * continue.
+ * The certificate revocation list of one port. It applies to both incoming and outgoing
+ * connections. The file is read for each handshake. It is also read regularly, to close connections
+ * whose certificate was revoked after the handshake. While the file is unusable, new connections
+ * are rejected and existing ones stay open.
  */
 export class RevocationList {
   #bytes: Buffer | null = null;

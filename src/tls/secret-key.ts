@@ -15,11 +15,11 @@ import { HandshakeQueue, whyHandshakeFailed } from './listeners.js';
 import { signCertificate } from './make-certificate.js';
 import { ANY_NAME, readPeerCertificate } from './peer-certificate.js';
 
-/* Members of all releases must derive the same key, so these two values never change. */
+/* Members of all releases must derive the same key, so SALT and ITERATIONS must never change. */
 const SALT = 'raftkv peer secret';
 /** Slows down attempts to guess a weak secret from the public key. */
 const ITERATIONS = 100_000;
-/** The size of a private key of P-256, and of each coordinate of a public one. */
+/** The size of a P-256 private key. Each coordinate of a P-256 public key has the same size. */
 const KEY_BYTES = 32;
 export const KEY_ID_BYTES = 8;
 const NAME = { commonName: 'raftkv-peer' };
@@ -27,9 +27,10 @@ const NAME = { commonName: 'raftkv-peer' };
 export type SecretKey = Readonly<Awaited<ReturnType<typeof deriveKey>>>;
 
 /**
- * The key pair that all members derive from a secret. Both ends of a TLS 1.3 connection present it,
- * and accept only this public key. They ignore the rest of the certificate, so clocks and host
- * names do not matter.
+ * Derives a key pair from a secret. All members with that secret get the same pair. Each end of a
+ * TLS 1.3 connection presents a certificate with the public key, and accepts the other end only if
+ * it presents the same key. The rest of the certificate is ignored, so clocks and host names do not
+ * matter.
  */
 export async function deriveKey(secret: string) {
   const scalar = await promisify(pbkdf2)(secret, SALT, ITERATIONS, KEY_BYTES, 'sha256');
@@ -56,8 +57,8 @@ export async function deriveKey(secret: string) {
   const client = { source, verifies: false, allowed: ANY_NAME, host: NAME.commonName };
 
   const requireSameKey = (secure: TLSSocket): TLSSocket => {
-    // Compare the key through the certificate's `raw` bytes, because its field `pubkey` has a
-    // different type in Deno than in Node.js.
+    // Read the public key from the certificate's `raw` bytes, because the certificate's `pubkey`
+    // field has a different type in Deno than in Node.js.
     const raw = readPeerCertificate(secure)?.raw;
     if (raw && new X509Certificate(raw).checkPrivateKey(key)) return secure;
     secure.destroy();
@@ -71,8 +72,8 @@ export async function deriveKey(secret: string) {
       const fail = (reason: string | null): void =>
         reject(reason === null ? new DisconnectedError() : new Error(reason));
       socket.once('close', () => fail(null));
-      // Create a separate server for each socket. Its events then concern only this socket, and it
-      // has no earlier session that a caller could resume.
+      // Create a separate server for each socket. That way, the server's events concern only this
+      // socket, and the server has no earlier TLS session that a caller could resume.
       queue.add(socket, () =>
         createServer({ ...options, requestCert: true, rejectUnauthorized: false })
           .on('secureConnection', (secure) => resolve(secure.on('error', () => secure.destroy())))
@@ -84,7 +85,10 @@ export async function deriveKey(secret: string) {
     secret,
     /** Identifies the key in a greeting. The id is public. */
     id: createHash('sha256').update(point).digest().subarray(0, KEY_ID_BYTES),
-    /** The two sides of the handshake. Both reject with the reason if it fails. */
+    /**
+     * `connect` performs the caller's side of the handshake, and `accept` performs the listener's
+     * side. Both reject with the reason if the handshake fails.
+     */
     connect: (socket: Socket) => secureConnection(socket, client).then(requireSameKey),
     accept,
   };

@@ -14,14 +14,15 @@ import { type ClientTls, systemTls } from '../tls/port-tls.js';
  */
 const SILENCE_MS = 2_000;
 /**
- * How long to try each address of a host, except the last one. By default Node.js gives up after
- * 250 ms, which a distant or busy peer can exceed.
+ * How long to try one address of a host before moving on to the next. The limit does not apply to
+ * the last address. By default Node.js moves on after 250 ms, but a distant or busy peer can take
+ * longer than that to answer.
  */
 const ADDRESS_MS = SILENCE_MS / 2;
 
 /**
- * The error codes with which a machine without IPv6 or IPv4 fails to connect to an address of that
- * family.
+ * The error codes that a connection attempt fails with if this machine does not support the address
+ * family (IPv4 or IPv6) of the target.
  */
 const UNUSABLE_FAMILY: readonly unknown[] = ['ENETUNREACH', 'EADDRNOTAVAIL', 'EAFNOSUPPORT'];
 
@@ -46,7 +47,7 @@ export class RejectedError extends Error {}
 /**
  * Connects to the member at `url`. Rejects with the reason if that fails.
  *
- * @param signal closes the connection, even after it was established
+ * @param signal aborting this signal closes the connection, even if it is already established
  */
 export async function dial(
   url: string,
@@ -58,8 +59,8 @@ export async function dial(
   const { path, host, port, authority } = endpoint;
   const socket = connect({
     ...(path ? { path } : { host, port }),
-    // The lookup outlives this attempt, so that a later attempt can use the answer from a slow DNS
-    // server.
+    // The DNS lookup continues even if this attempt times out. If the DNS server is slow, a later
+    // attempt can then use its answer.
     lookup: lookupUntil(signal),
     noDelay: true,
     autoSelectFamilyAttemptTimeout: ADDRESS_MS,
@@ -76,7 +77,8 @@ export async function dial(
     const from = isResolving ? ' from DNS' : '';
     socket.destroy(new Error(`no answer${from} within ${SILENCE_MS / 1000} s`));
   });
-  // The error listener is never removed, so that later errors are not unhandled.
+  // This listener is never removed, so that a later socket error cannot become an uncaught
+  // exception.
   socket.on('error', () => undefined);
   await once(socket, 'connect').catch((error: Error) => Promise.reject(toDialError(error)));
   try {

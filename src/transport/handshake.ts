@@ -10,19 +10,28 @@ export interface Handshake {
   introduce(peer: MemberId, isForEntries: boolean): Introduction;
   /** Checks the introduction of a caller. Never rejects. */
   answer(introduction: Introduction, caller: Caller): Promise<HandshakeAnswer>;
-  /** Checks the introduction of a peer that this member has called. Returns null to accept it. */
+  /**
+   * Checks the introduction of a peer that this member has called. Returns null if the peer is
+   * accepted, and otherwise the status with which to close the connection.
+   */
   checkAnswer(introduction: Introduction): CallStatus | null;
   /** Called when a peer has closed this member's connection during the handshake. */
   onRefused(peer: MemberId, reason: string): void;
-  /** Returns why a request on an open connection is refused, or null. */
+  /** Returns why a request on an open connection is refused, or null if it is allowed. */
   checkRequest(peer: MemberId): string | null;
 }
 
 /** What the transport knows about a caller. */
 export interface Caller {
-  /** Returns why the caller's certificate is not valid for a member with these URLs, or null. */
+  /**
+   * Checks that the caller's certificate is valid for a member with these URLs. Returns the reason
+   * if the check fails, and otherwise null.
+   */
   checkCertificate(peerURLs: readonly string[]): string | null;
-  /** Whether the process with the caller's member ID and this incarnation ID still answers. */
+  /**
+   * Whether a process that has the same member ID as the caller, and the given incarnation ID,
+   * still answers requests.
+   */
   isRunning(incarnationId: bigint): Promise<boolean>;
 }
 

@@ -10,17 +10,18 @@ import { Status } from '../rpc/status.js';
 import { dial, type PeerSecurity } from './dial.js';
 
 /*
- * The calls that a process makes without identifying as a member (proto/join.proto). Each has its
- * own connection, and rejects with the reason if there is no valid response.
+ * The calls that a process makes without identifying itself as a member (proto/join.proto). Each
+ * call opens its own connection, and rejects with the reason if it gets no valid response.
  */
 
 /**
- * The timeout of an Admit call. It is longer than a membership change takes with the default
- * timeouts.
+ * The timeout of an Admit call. It leaves enough time for a membership change in a cluster that
+ * uses the default timeouts.
  */
 export const ADMIT_TIMEOUT_MS = 10_000;
 /**
- * The error with which a process without data answers DescribeCluster. All releases use this text.
+ * The error message that a process returns for DescribeCluster while it has no data. All releases
+ * use the same text.
  */
 export const NO_CLUSTER_YET = 'this member does not know its cluster yet';
 
@@ -38,8 +39,8 @@ export interface PeerCall extends PeerSecurity {
 }
 
 /**
- * Asks a replica to describe itself. Falls back to DescribeCluster if the replica lacks the Join
- * service, as some members do while a static cluster migrates to `--join`.
+ * Asks a replica to describe itself. Falls back to DescribeCluster if the replica does not offer
+ * the Join service. This is the case for some members while a static cluster migrates to `--join`.
  */
 export function askReplica(call: PeerCall): Promise<Replica> {
   return describeReplica(call).catch((thrown: unknown) => {
@@ -73,7 +74,10 @@ export async function describeCluster(call: PeerCall): Promise<ClusterDescriptio
   return cluster;
 }
 
-/** Describes a member that has data. This works even if the member lacks the Join service. */
+/**
+ * Asks a member that has data to describe itself. This uses DescribeCluster, so it works even if
+ * the member does not offer the Join service.
+ */
 async function describeMember(call: PeerCall): Promise<Replica> {
   const cluster = await describeCluster(call);
   const own = cluster.members.find(({ id }) => id === cluster.memberId);

@@ -12,15 +12,17 @@ import {
 import { MalformedMessageError, WireReader, WireWriter } from '../rpc/wire.js';
 
 /*
- * The messages of proto/raft.proto, as consensus uses them. Their codecs are generated, except that
- * AppendEntries copies the encoded log entries straight into the message, which can be several
- * megabytes long. Arguments are validated when they arrive.
+ * Converts between the messages of proto/raft.proto and the types that the consensus code uses. The
+ * codecs are generated, with one exception. An AppendEntries message can be several megabytes long,
+ * so hand-written code copies the already encoded log entries straight into it. The arguments of a
+ * request are validated when the request arrives.
  */
 
 /**
- * Limits the items in a message, because an empty item takes two bytes on the wire but a hundred
- * bytes when decoded. The largest legitimate message, which reports the remaining times of 50,000
- * leases, needs a quarter of this limit.
+ * The maximum number of items (fields, embedded messages and packed values) in a message. The limit
+ * is needed because an empty item takes two bytes on the wire but a hundred bytes when decoded. The
+ * largest legitimate message reports the remaining times of 50,000 leases, and contains a quarter
+ * as many items as this limit allows.
  */
 const MAX_MESSAGE_ITEMS = 1_000_000;
 /**
@@ -30,8 +32,8 @@ const MAX_MESSAGE_ITEMS = 1_000_000;
 const MAX_SNAPSHOT_INDEX = 2 ** 52;
 
 /**
- * Arguments and reply of each RPC, by the name of its method in Transport, PeerHandler and
- * PeerClient.
+ * The argument and reply types of each RPC. Each key is the name of the RPC's method in Transport,
+ * PeerHandler and PeerClient.
  */
 export interface Rpcs {
   requestVote: { args: raft.RequestVoteArgs; reply: raft.RequestVoteReply };
@@ -48,14 +50,14 @@ export type RpcName = keyof Rpcs;
 export type Args<N extends RpcName> = Rpcs[N]['args'];
 export type Reply<N extends RpcName> = Rpcs[N]['reply'];
 
-/** Answers the requests of peers. Null means that there is no reply. */
+/** Answers the requests of peers. A method resolves to null if it has no reply to give. */
 export type RequestHandler = {
   readonly [N in RpcName]: (args: Args<N>) => Promise<Reply<N> | null>;
 };
 
 /**
- * The name of the field that holds the reply of each RPC in a response. The names are constants,
- * because building them by concatenation for each message is much slower.
+ * For each RPC, the name of the response field that holds its reply. The names are constants,
+ * because concatenating strings for every message is much slower.
  */
 export const REPLY_FIELDS: { readonly [N in RpcName]: `${N}Reply` } = {
   requestVote: 'requestVoteReply',
@@ -68,7 +70,7 @@ export const REPLY_FIELDS: { readonly [N in RpcName]: `${N}Reply` } = {
   callPeer: 'callPeerReply',
 };
 
-/** The member that the arguments name as their sender. */
+/** Returns the ID of the member that sent the request, according to the request's arguments. */
 export function claimedSender(args: Args<RpcName>): raft.MemberId {
   if ('leaderId' in args) return args.leaderId;
   return 'originId' in args ? args.originId : args.candidateId;
@@ -117,8 +119,10 @@ export function decodeReply<N extends RpcName>(name: N, bytes: Uint8Array): Repl
 }
 
 /**
+ * Validates the arguments of a received request.
+ *
  * @param message the decoded arguments
- * @throws MalformedMessageError if no correct member would send them
+ * @throws MalformedMessageError if a correctly working member would never send these arguments
  */
 export function receivedArgs<N extends RpcName>(name: N, message: unknown): Args<N> {
   let args = message as Args<N>;

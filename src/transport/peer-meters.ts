@@ -13,9 +13,12 @@ export class PeerMeter {
   isActive = false;
   /** raftkv version of the peer. Null until the peer has called this member. */
   version: string | null = null;
-  /** How often the peer became unreachable. */
+  /** The number of times that the peer has become unreachable. */
   disconnections = 0;
-  /** Round trips of the leader's heartbeats, in seconds: from 0.1 ms to 3.3 s. */
+  /**
+   * The round-trip times of the leader's heartbeats, in seconds. The histogram's buckets range from
+   * 0.1 ms to 3.3 s.
+   */
   readonly roundTrip = new Histogram(exponentialBounds(0.0001, 2, 16));
 }
 

@@ -30,13 +30,14 @@ import { PeerStream } from './stream.js';
 /** The backoff between connection attempts. It doubles with each failure. */
 const BACKOFF = { firstMs: 50, maxMs: 1_000 };
 /**
- * This many failed connection attempts in a row are not logged, because the peer may just be
- * restarting. Together, these attempts take about one second.
+ * The number of consecutive connection attempts that may fail before a warning is logged. The first
+ * failures are not reported because the peer may just be restarting. Together, these attempts take
+ * about one second.
  */
 const QUIET_FAILURES = 4;
 /**
- * The keepalive interval. With it, a dead connection is detected within four seconds, for example
- * one to a machine that has lost power.
+ * The interval between keepalive pings. It is short enough to detect a dead connection within four
+ * seconds, for example when the peer's machine has lost power.
  */
 const KEEPALIVE_MS = 2_000;
 
@@ -56,8 +57,8 @@ class Line {
   /** The connection that this member has opened. */
   own: PeerStream | null = null;
   /**
-   * The connection that the peer has opened. It is used while `own` is null, because the network
-   * may allow connections in only one direction.
+   * The connection that the peer has opened. This member sends its requests over it while `own` is
+   * null. This fallback is needed because the network may allow connections in only one direction.
    */
   incoming: PeerStream | null = null;
   /** Whether a connection attempt is in progress. */
@@ -74,8 +75,8 @@ class Line {
 export class Peer {
   readonly #messages = new Line(false);
   /**
-   * Separate connections for entries, snapshots and forwarded proposals, so that other messages
-   * never wait behind these large ones.
+   * Entries, snapshots and forwarded proposals can be large. They use these separate connections,
+   * so that other messages never have to wait behind them.
    */
   readonly #entries = new Line(true);
   readonly #lines = [this.#messages, this.#entries];
@@ -90,9 +91,10 @@ export class Peer {
   readonly #limitedLog: LimitedLog;
 
   /**
-   * @param urls where the peer listens. Empty if this member lags behind and does not know the peer
-   *   yet
-   * @param requests returns the request handler, or null until this member serves its peers
+   * @param urls the URLs at which the peer listens. The list is empty if this member lags behind
+   *   and does not know the peer yet
+   * @param requests returns the request handler, or null if this member has not yet started to
+   *   answer requests from its peers
    */
   constructor(
     readonly id: MemberId,
@@ -109,8 +111,8 @@ export class Peer {
   }
 
   /**
-   * Whether the peer's process has exited: there is no connection, and its machine refuses new
-   * ones.
+   * Whether the peer's process has exited. This is assumed if there is no connection to the peer
+   * and the peer's machine refuses new connections.
    */
   get isDown(): boolean {
     return !this.#isConnected && this.urls.length > 0 && this.#closedUrls.size === this.urls.length;
@@ -141,8 +143,8 @@ export class Peer {
   }
 
   /**
-   * Uses a connection that the peer has opened. It replaces any earlier one, which may have closed
-   * without this member noticing.
+   * Starts using a connection that the peer has opened. It replaces the previous incoming
+   * connection of the same kind, because that one may have closed without this member noticing.
    */
   accept(stream: PeerStream, introduction: Introduction): void {
     const line = introduction.isForEntries ? this.#entries : this.#messages;
@@ -165,7 +167,8 @@ export class Peer {
   /** Called when both ends have introduced themselves. */
   #begin(stream: PeerStream, { version }: Introduction): void {
     stream.begin(this);
-    // Warn about a different version. It is normal during an upgrade, but should not last long.
+    // Warn if the peer runs a different version than this member. Mixed versions are normal during
+    // an upgrade, but should not last long.
     if (version !== this.meter.version && version !== VERSION) {
       this.#logger.warn({ version }, 'a peer runs another version');
     }
@@ -200,8 +203,9 @@ export class Peer {
   }
 
   /**
-   * Checks a request and passes it to its handler. `request` is undefined if this version does not
-   * know its type. Rejects with MalformedMessageError.
+   * Checks a request and passes it to its handler. `request` is undefined if this version of raftkv
+   * does not know the type of the request. Rejects with MalformedMessageError if the request is
+   * malformed.
    */
   async answer(request: PeerMessage['request']): Promise<PeerMessage['response']> {
     const requests = this.requests();
@@ -249,8 +253,8 @@ export class Peer {
       } catch (thrown) {
         failures++;
         // A rejection shows that the peer is running, so reset the count of unexpected failures.
-        // This matters for a joining peer, which briefly closes its port again when it becomes a
-        // member.
+        // This matters for a peer that is joining. Such a peer first rejects connections, and then
+        // closes its port for a moment when it becomes a member.
         if (thrown instanceof RejectedError) unexpected = 0;
         unexpected = this.options.mayBeAbsent?.(this.id) ? 0 : unexpected + 1;
         if (!signal.aborted) this.#onUnconnected(url, asError(thrown), unexpected);

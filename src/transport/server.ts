@@ -29,13 +29,22 @@ import type { GrpcTransport } from './transport.js';
 
 /** Options for the peer port of a member, or of a replica that is not a member yet. */
 interface PeerPortOptions {
-  /** `http://host:port` or https. Port 0 selects a free port. */
+  /**
+   * The URLs to listen on, as `http://host:port` or `https://host:port`. Port 0 selects a free
+   * port.
+   */
   readonly listenUrls: readonly string[];
   /** The TLS settings for the https URLs. */
   readonly tls?: ServerTls | null;
-  /** Above this limit, connections that no member is using are closed. */
+  /**
+   * The maximum number of connections. When it is reached, a connection that no member is using is
+   * closed to make room for a new one.
+   */
   readonly maxConnections?: number;
-  /** The clients' memory budget. Callers are charged to it until they are known to be members. */
+  /**
+   * The memory budget for clients. The memory that a caller on the peer port uses also counts
+   * against this budget until the caller is known to be a member.
+   */
   readonly budget?: MemoryBudget;
   /** Handles the Join service. Set only in a self-managed cluster. */
   readonly join?: JoinHandler | undefined;
@@ -48,7 +57,7 @@ export interface PeerServerOptions extends PeerPortOptions {
 }
 
 export interface PeerServer {
-  /** The URLs, with the ports that were actually bound. */
+  /** The URLs that the server listens on, with the ports that were actually bound. */
   readonly addresses: readonly string[];
   /** Closes all connections. */
   close(): Promise<void>;
@@ -65,8 +74,8 @@ const WINDOW_BYTES = 4 * 1024 * 1024;
  */
 const KEEPALIVE_MS = 10_000;
 /**
- * Each reason for rejecting a caller is logged at most once per this interval, because the caller
- * keeps retrying until an operator fixes the problem.
+ * The minimum time between two log messages about rejecting a caller for the same reason. The limit
+ * is needed because a rejected caller keeps retrying until an operator fixes the problem.
  */
 const QUIET_MS = 600_000;
 
@@ -138,7 +147,8 @@ export async function openPeerPort(
         connections.handOver(socket, server.accept(stream, null, certificate));
       },
       (thrown: unknown) => {
-        // Health checks close the connection without a message. They are not logged.
+        // A health check closes the connection without sending anything, so such disconnections are
+        // not logged.
         if (!(thrown instanceof DisconnectedError)) {
           logRejection(remoteAddress, asError(thrown).message);
         }
@@ -156,8 +166,8 @@ export async function openPeerPort(
   const listeners = await openListeners(options.listenUrls, onConnection, acceptor, connections);
   return {
     addresses: listeners.addresses,
-    // Open calls are not awaited. Peers treat a member that stops like one that crashed, and resend
-    // their messages.
+    // Do not wait for open calls to finish. The peers treat a stopped member like a crashed one, so
+    // they will send their messages again.
     close: () => {
       listeners.stop();
       return listeners.destroy();
@@ -209,8 +219,8 @@ function streamHandler(
 }
 
 /**
- * The gRPC methods that a process calls before it joins. They reject a caller whose certificate is
- * valid only for a client.
+ * Returns the handlers of the gRPC methods that a process calls before it joins the cluster. They
+ * reject a caller whose certificate is valid only for client authentication.
  */
 function describeService({ describeCluster, join, tls }: PeerPortOptions, onRejected: OnRejected) {
   /**
@@ -254,7 +264,7 @@ function describeService({ describeCluster, join, tls }: PeerPortOptions, onReje
   return methods;
 }
 
-/** Refuses a replica whose URLs the members could not use. */
+/** Admits a replica to the cluster, but refuses it if the members could not use its peer URLs. */
 async function admit(join: JoinHandler, args: AdmitArgs): Promise<ClusterDescription> {
   const { peerURLs } = args;
   if (peerURLs.length === 0 || !peerURLs.every(parseEndpoint)) {

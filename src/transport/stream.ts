@@ -40,11 +40,14 @@ export interface MessageStream {
 interface StreamPeer {
   readonly meter: PeerMeter;
   /**
-   * Handles a request. `request` is undefined if this version does not know its type. Rejects only
-   * with MalformedMessageError.
+   * Handles a request. `request` is undefined if this version of raftkv does not know the type of
+   * the request. The only error that this method rejects with is MalformedMessageError.
    */
   answer(request: PeerMessage['request']): Promise<PeerMessage['response']>;
-  /** The peer has sent a malformed request or response, and the stream is closed. */
+  /**
+   * Called when the stream is about to be closed because the peer has sent a malformed request or
+   * response.
+   */
   onMalformed(reason: string): void;
   /** The stream has ended. Called once. */
   onEnd(stream: PeerStream, reason: string): void;
@@ -64,9 +67,9 @@ interface OpenRequest {
 }
 
 /**
- * One end of a stream between two members (proto/raft.proto). Both ends send requests, and a reply
- * is accepted however late it arrives. Requests have no timeout. Instead, the connection closes
- * when the other end stops responding, which ends all of its requests.
+ * One end of a stream between two members (proto/raft.proto). Both ends send requests. Requests
+ * have no timeout, so a reply is accepted no matter how late it arrives. If the other end stops
+ * responding, the connection is closed, and all requests in flight on it resolve to null.
  */
 export class PeerStream {
   isOver = false;
@@ -123,7 +126,7 @@ export class PeerStream {
     });
   }
 
-  /** Called for each message of the peer. */
+  /** Called for each message that arrives from the peer. */
   onMessage(bytes: Buffer): void {
     if (this.isOver) return;
     try {
@@ -150,9 +153,10 @@ export class PeerStream {
   }
 
   /**
-   * Closes the stream if `error` reports a malformed message. Such a message has no other effect.
+   * Closes the stream if `error` reports a malformed message. The content of that message is
+   * ignored.
    *
-   * @throws any other error
+   * @throws `error` itself if it is any other kind of error
    */
   #closeIfMalformed(error: unknown): void {
     if (!(error instanceof MalformedMessageError)) throw error;
@@ -190,7 +194,7 @@ export class PeerStream {
     request.settle(reply);
   }
 
-  /** Answers one request of the peer. Each request runs in its own task. */
+  /** Answers one request from the peer. Several requests can be in progress at the same time. */
   async #answer(
     peer: StreamPeer,
     number: number,
@@ -220,8 +224,9 @@ export class PeerStream {
 }
 
 /**
- * Counts the requests in flight in one direction. The receiver never counts more requests than the
- * sender does, so a correct peer never exceeds the receiver's limits.
+ * Counts the requests in flight in one direction. The sender and the receiver each keep such a
+ * count, and the receiver's is never higher than the sender's. A sender that respects the limits
+ * therefore never exceeds them at the receiver.
  */
 class Load {
   #requests = 0;

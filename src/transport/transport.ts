@@ -27,8 +27,8 @@ export class GrpcTransport implements Transport, PeerClient {
   }
 
   /**
-   * Sets all peers, and removes those that are not in the list. Connections to a peer with the same
-   * URLs as before stay open.
+   * Replaces the list of peers, and disconnects from those that are not in the new list. If a
+   * peer's URLs have not changed, its connections stay open.
    */
   setPeers(peers: readonly PeerAddress[]): void {
     for (const { id, peerURLs } of peers) {
@@ -42,7 +42,10 @@ export class GrpcTransport implements Transport, PeerClient {
     }
   }
 
-  /** Returns the Peer for a member that has connected. This member may not know its URLs yet. */
+  /**
+   * Returns the Peer object for a member that has connected to this one. If that member is not
+   * known yet, adds a Peer without URLs for it.
+   */
   getOrAddPeer(id: MemberId): Peer {
     return this.#peers.get(id) ?? this.#setPeer(id, []);
   }
@@ -62,8 +65,8 @@ export class GrpcTransport implements Transport, PeerClient {
   appendEntries(peer: MemberId, args: Args<'appendEntries'>) {
     const reply = this.#call(peer, 'appendEntries', args);
     if (args.entries.length > 0) return reply;
-    // The peer replies to a heartbeat without waiting for its disk, so the round trip measures the
-    // network.
+    // The peer replies to a heartbeat without waiting for its disk, so the round-trip time reflects
+    // only the network latency.
     const sentAt = performance.now();
     void reply.then((answer) => {
       if (answer) {

@@ -4,7 +4,9 @@ import { fileURLToPath } from 'node:url';
 import type { Worker } from 'node:worker_threads';
 import { startThread } from '../../lib/threads.js';
 
-/** The file is next to this module, both in src and in dist/program. */
+/**
+ * The worker thread's script. It is in this module's directory, both in src and in dist/program.
+ */
 const THREAD_FILE = 'bcrypt-thread.mjs';
 
 /**

@@ -1,9 +1,9 @@
 /*
- * `--initial-root-password-file`: creates the user root and enables authentication, with the three
- * commands that an administrator would use. Because it needs no new kind of command, it works even
- * while the cluster is waiting for a member, or has a member that runs 0.2.0. The auth revision
- * shows which command is next, so any member can continue after a crash, and several members can do
- * this concurrently (docs/design/backups.md).
+ * Implements `--initial-root-password-file`. This module creates the user root and enables
+ * authentication, using the same three commands as an administrator would. It needs no new kind of
+ * command, so it works even if some member has not started yet or runs release 0.2.0. The auth
+ * revision shows which command is next, so any member can continue the sequence after a crash, and
+ * several members can run it concurrently (docs/design/backups.md).
  */
 import { type AuthView, ROOT } from '../../kv/auth/auth-store.js';
 import { AuthOperation, CommandKind, encodeAuthCommand } from '../../kv/commands.js';
@@ -24,8 +24,9 @@ export interface InitialRootParts {
 }
 
 /**
- * Resolves to true when authentication is enabled. Resolves to false if it stays disabled, because
- * an administrator has changed users or roles. Never resolves if the member stops first.
+ * Resolves to true when authentication is enabled. Resolves to false if authentication stays
+ * disabled because an administrator has already changed users or roles. Never resolves if the
+ * member stops first.
  */
 export async function createInitialRoot(parts: InitialRootParts): Promise<boolean> {
   const { member, clock, logger } = parts;

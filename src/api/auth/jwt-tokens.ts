@@ -16,7 +16,7 @@ export interface JwtTokenOptions {
    * The signing algorithm, such as `RS256` or `EdDSA`. Tokens that use another one are rejected.
    */
   readonly signMethod: string;
-  /** Null if this member cannot issue tokens. */
+  /** The key that signs tokens, or null if this member cannot issue tokens. */
   readonly signing: KeyObject | null;
   readonly verifying: KeyObject;
   readonly ttlMs: number;
@@ -30,8 +30,8 @@ export interface JwtTokenOptions {
 /** The maximum number of valid tokens in the cache. */
 const MAX_KNOWN = 10_000;
 /**
- * The maximum total length of the cached tokens, in characters. A user can create any number of
- * long valid tokens by adding spaces to the signature.
+ * The maximum total length of the cached tokens, in characters. This limit is needed because a user
+ * can create any number of long, valid tokens by adding spaces to the signature.
  */
 const MAX_KNOWN_LENGTH = 16 * 1024 * 1024;
 
@@ -42,10 +42,10 @@ interface Known {
 }
 
 /**
- * etcd's JSON Web Tokens. They contain the user, the auth revision at which the password was
- * verified, and the expiry. Every member with the key can verify them. They cannot be revoked, but
- * after a change of users or roles they no longer give access to keys
- * (kv/auth/caller-permissions.ts).
+ * Issues and verifies JSON Web Tokens in etcd's format. The tokens contain the user, the auth
+ * revision at which the password was verified, and the expiry. Every member that has the
+ * verification key can verify them. Tokens cannot be revoked, but after a change of users or roles
+ * they no longer give access to the key-value store (kv/auth/caller-permissions.ts).
  */
 export class JwtTokens implements TokenScheme {
   readonly #known = new LRUCache<string, Known>({
@@ -54,13 +54,13 @@ export class JwtTokens implements TokenScheme {
     sizeCalculation: (_known, token) => token.length,
   });
   /**
-   * Signatures are verified one at a time and created one at a time, because both use the thread
-   * pool that disk I/O also needs.
+   * Only one signature is verified at a time, and only one is created at a time. Both operations
+   * use the thread pool, which disk I/O also needs.
    */
   readonly #verifying = new LoginQueue();
   /**
-   * Signing waits for a linearizable read, which needs a leader. It has its own queue so that this
-   * wait does not block verification.
+   * Signing waits for a linearizable read, which needs a leader. Signing therefore has its own
+   * queue, so that this wait does not block verification.
    */
   readonly #signing = new LoginQueue();
   readonly #reads: SharedReads;

@@ -6,7 +6,10 @@ import { withoutPort } from '../../net/peer-address.js';
 import type { UnaryContext } from '../../rpc/handlers.js';
 import { CONTEXT_CANCELED, StatusError } from '../errors.js';
 
-/** The part of a call that the queue uses. The queue owns `onCancel` while the call is queued. */
+/**
+ * The part of a call that the queue uses. While the call is queued, only the queue may set the
+ * call's `onCancel` callback.
+ */
 export type WaitingCall = Pick<UnaryContext, 'peerAddress' | 'onCancel'>;
 
 /**
@@ -16,10 +19,11 @@ export type WaitingCall = Pick<UnaryContext, 'peerAddress' | 'onCancel'>;
 export type Work<T> = (endTurn: () => void) => Promise<T>;
 
 /**
- * All calls share one error, because thousands can be cancelled at once and stack traces are slow.
+ * All cancelled calls share this error object, because thousands of calls can be cancelled at once
+ * and capturing a stack trace for each would be slow.
  */
 const CANCELLED = new StatusError(CONTEXT_CANCELED);
-/** A turn also ends after this number of cheap jobs. */
+/** A caller's turn ends after this many jobs, even if none of them has called `endTurn`. */
 const JOBS_PER_TURN = 100;
 /** The maximum number of connections that are remembered as having sent wrong credentials. */
 const MAX_FAILED = 10_000;
@@ -38,9 +42,10 @@ interface Connection {
 
 /**
  * Runs work for callers that are not authenticated yet, one job at a time, so that a flood of calls
- * delays mostly its own sender. Turns rotate on four levels: first among hosts, then between a
- * host's connections that have sent wrong credentials and its other connections, then among the
- * groups that are passed to `run`, and finally among connections.
+ * mostly delays the client that sends it. Turns rotate on four levels. First, hosts take turns.
+ * Within a host, the connections that have sent wrong credentials alternate with those that have
+ * not. Within each of these two sets, the groups that are passed to `run` take turns. Within a
+ * group, connections take turns.
  *
  * The queue has no size limit that a flood could exhaust. Instead, the memory of a call is charged
  * to its connection, and a cancelled call is removed immediately.
@@ -56,7 +61,8 @@ export class LoginQueue {
    * Runs `work` in its turn. Rejects if the call is cancelled. A job that has already started still
    * runs to completion, and the other jobs wait for it.
    *
-   * @param group connections whose next jobs have the same group share a turn
+   * @param group the name of the job's group, such as a user name. Groups take turns, so a group
+   *   gets no extra turns by using more connections
    */
   run<T>(call: WaitingCall, work: Work<T>, group = ''): Promise<T> {
     const address = call.peerAddress;
@@ -111,7 +117,10 @@ export class LoginQueue {
     this.#isRunning = false;
   }
 
-  /** Queues the connection under the groups of its next job, or removes it if it has no jobs. */
+  /**
+   * Puts the connection in the queue, in the group of its next job. Forgets the connection if it
+   * has no jobs left.
+   */
   #place(connection: Connection): void {
     const { address } = connection;
     const [next] = connection.jobs;

@@ -23,8 +23,8 @@ const MAX_COST = 31;
  */
 const MAX_FOREIGN_COST = 14;
 /**
- * Captures the cost, then the salt and digest. As in etcd, the variant and any trailing text are
- * ignored.
+ * Matches a bcrypt hash. The first group captures the cost, and the second captures the salt and
+ * digest. As in etcd, the bcrypt variant (such as `2a`) and any trailing text are ignored.
  */
 const HASH = /^\$2[a-z]?\$(\d\d)\$([./A-Za-z0-9]{53})/;
 
@@ -38,7 +38,10 @@ const MAX_VERIFIED = 1_000;
 
 /** Counters for the metrics. */
 export interface LoginCounts {
-  /** Logins with a wrong password, an unknown user, or a user without a password. */
+  /**
+   * The number of logins that failed because of a wrong password, an unknown user, or a user
+   * without a password.
+   */
   readonly failed: number;
 }
 
@@ -50,9 +53,9 @@ export function noPassword(): KvError {
  * Hashes and verifies passwords with bcrypt, as etcd does. It handles one password at a time, so it
  * never uses more than one processor core.
  *
- * A password is not examined before its turn in the queue, and a wrong password is then always
- * hashed and counted as a failure. A caller therefore cannot test a guess cheaply by checking
- * whether the response comes early.
+ * A password is not examined until its turn in the queue comes. If it is wrong, it is always hashed
+ * and counted as a failure. A caller therefore cannot test a guess cheaply by checking whether the
+ * response comes early.
  */
 export class Passwords {
   readonly counts = { failed: 0 };
@@ -60,18 +63,19 @@ export class Passwords {
   readonly #reads: SharedReads;
   readonly #bcrypt = new Bcrypt();
   /**
-   * One digest for each password that has been found correct, computed from the password and its
-   * bcrypt hash. Without this cache, it would take minutes for thousands of clients to log in again
-   * after a member restarts.
+   * A cache of the passwords that have been verified as correct. Each key is a digest of the
+   * password and its bcrypt hash. Without this cache, it would take minutes for thousands of
+   * clients to log in again after a member restarts.
    */
   readonly #verified = new LRUCache<string, true>({ max: MAX_VERIFIED });
   readonly #secret = randomBytes(32);
   /**
-   * Replaces a missing or unusable hash, so that the check takes as long as for a wrong password.
+   * A dummy hash that is used when a user's hash is missing or unusable, so that the check takes as
+   * long as it does for a wrong password.
    */
   readonly #unknownHash: string;
 
-  /** @param cost as etcd's `--bcrypt-cost`, 4 to 31 */
+  /** @param cost the bcrypt cost, from 4 to 31, like etcd's `--bcrypt-cost` */
   constructor(
     private readonly member: Pick<MemberApi, 'auth' | 'linearizableRead'>,
     private readonly logger: Logger,
@@ -99,7 +103,9 @@ export class Passwords {
     return this.#verify(name, password, call, () => Promise.resolve());
   }
 
-  /** @param read waits until this member's users are sufficiently up to date */
+  /**
+   * @param read a function that waits until this member's copy of the user data is recent enough
+   */
   #verify(
     name: string,
     password: string,
@@ -124,16 +130,17 @@ export class Passwords {
   }
 
   /**
-   * Connections that log in as the same user share a turn, so that guessing one user's password
-   * barely delays other users.
+   * Queues `work` in the group of the user `name`. A host's connections that log in as the same
+   * user share one turn, so attempts to guess one user's password barely delay other users.
    */
   #inTurn<T>(name: string, call: WaitingCall, work: Work<T>): Promise<T> {
     return this.#queue.run(call, work, shortText(name));
   }
 
   /**
-   * Returns the stored hash, or `#unknownHash` if it is malformed or too expensive to verify. This
-   * check is needed because the root user or a backup can store arbitrary text as a hash.
+   * Returns the stored hash. If the stored hash is malformed or too expensive to verify, returns
+   * `#unknownHash` instead. This check is needed because the root user or a backup can store
+   * arbitrary text as a hash.
    */
   #usableHash(name: string, stored: string): string {
     const [, digits = '', rest = ''] = HASH.exec(stored) ?? [];
@@ -147,9 +154,9 @@ export class Passwords {
   }
 
   async #matches(password: string, hash: string, endTurn: () => void): Promise<boolean> {
-    // bcrypt uses only the first MAX_PASSWORD_BYTES bytes. Cutting after that many characters is
-    // safe, because every character takes at least one byte. One extra character is kept so that a
-    // surrogate pair at the limit is not split.
+    // bcrypt uses only the first MAX_PASSWORD_BYTES bytes. Truncating the password after that many
+    // characters is safe, because every character takes at least one byte. One extra character is
+    // kept so that a surrogate pair at the limit is not split.
     const used = password.slice(0, MAX_PASSWORD_BYTES + 1);
     const digest = createHmac('sha256', this.#secret).update(`${hash} ${used}`).digest('base64');
     if (this.#verified.get(digest)) return true;

@@ -1,8 +1,8 @@
 import type { MemberApi } from '../../member/api.js';
 
 /**
- * Linearizable reads for the jobs of a LoginQueue. One read serves all calls that arrived before it
- * began, so a flood of calls does not use up the member's limit for waiting reads.
+ * Performs linearizable reads for the jobs of a LoginQueue. All calls that arrived before a read
+ * began share that read, so a flood of calls does not use up the member's limit for waiting reads.
  */
 export class SharedReads {
   #latest: Promise<void> = Promise.resolve();
@@ -10,8 +10,8 @@ export class SharedReads {
   constructor(private readonly member: Pick<MemberApi, 'linearizableRead'>) {}
 
   /**
-   * Call this when a call arrives. The returned function waits for a linearizable read that started
-   * after this moment.
+   * Call this method when a request arrives. It returns a function that waits for a linearizable
+   * read that started after the request arrived.
    */
   fromNow(): (endTurn: () => void) => Promise<void> {
     const tooOld = this.#latest;

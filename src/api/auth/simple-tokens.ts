@@ -21,7 +21,7 @@ export interface IssuedToken {
   readonly revision: number;
 }
 
-/** The kind of token (`--auth-token`) by which calls are authenticated. */
+/** Issues and verifies one kind of authentication token. `--auth-token` selects the kind. */
 export interface TokenScheme {
   /**
    * Issues a token. Rejects with KV_AUTH_OLD_REVISION if users or roles have changed since the
@@ -32,15 +32,16 @@ export interface TokenScheme {
     call: WaitingCall & Pick<CallContext, 'remainingMs'>,
   ): Promise<IssuedToken>;
   /**
-   * Returns the user of a token, or null if the token is invalid. Every call passes through here,
-   * so it returns a promise only if it has to wait. The promise rejects if the call is cancelled.
+   * Returns the user that a token belongs to, or null if the token is invalid. This method runs for
+   * every call, so to stay cheap it returns a promise only if it has to wait. The promise rejects
+   * if the call is cancelled.
    */
   verify(token: string, call: WaitingCall): Credentials | null | Promise<Credentials | null>;
 }
 
 /**
- * etcd's simple tokens, which are random strings that are replicated to every member through the
- * log. The log holds only their digests.
+ * Implements etcd's simple tokens, which are random strings. The digest of each token is replicated
+ * to every member through the log. The token itself is never written to the log.
  */
 export class SimpleTokens implements TokenScheme {
   readonly #unknown = new LoginQueue();

@@ -35,7 +35,7 @@ export class GatewayCall implements UnaryContext {
     this.peerAddress = this.#connection.peerAddress;
     this.writer = new ResponseWriter(response, this.memory, onError);
     this.#begunAt = meter.begin();
-    // A write to a client that has disconnected is not an error.
+    // Ignore errors from writing to a client that has disconnected.
     response.on('error', () => undefined);
     response.once('close', () => {
       if (this.setOver(Status.CANCELLED)) this.#onCancel?.();
@@ -59,8 +59,8 @@ export class GatewayCall implements UnaryContext {
   }
 
   /**
-   * Sets whether the call may be rejected with `too many requests`. That status promises that
-   * nothing was executed and nothing will be.
+   * Sets whether the call may be rejected with `too many requests`. That status tells the client
+   * that the request has not been executed and never will be.
    */
   setRejectable(isRejectable: boolean): void {
     const reject = (): void => {
@@ -71,9 +71,9 @@ export class GatewayCall implements UnaryContext {
   }
 
   /**
-   * Passes each chunk of the body to `take` during the client's scheduler turns. `take` returns an
-   * iterator over the steps of its work. Resolves when the body or the call ends, and rejects if
-   * `take` throws.
+   * Passes each chunk of the request body to `take`, which returns an iterator over the steps of
+   * its work. These steps run when the scheduler gives this client a turn. Resolves when the body
+   * or the call ends, and rejects if `take` throws.
    */
   async receive(take: (part: Buffer) => Iterator<void, void>): Promise<void> {
     const { request } = this;
@@ -91,7 +91,7 @@ export class GatewayCall implements UnaryContext {
     }
   }
 
-  /** Returns false if the call had ended before. */
+  /** Marks the call as ended. Returns false if it had already ended. */
   setOver(status: Status): boolean {
     if (this.isOver) return false;
     this.isOver = true;
@@ -143,7 +143,7 @@ const HTTP_STATUSES: Readonly<Record<Status, number>> = {
   [Status.UNAUTHENTICATED]: 401,
 };
 
-/** Ends the response with the error, which for a stream is its last line. */
+/** Ends the response with an error. For a stream, the error is sent as the last line. */
 export function sendFailure(
   response: ServerResponse,
   { code, message }: CallStatus,
@@ -152,7 +152,7 @@ export function sendFailure(
   const httpCode = HTTP_STATUSES[code];
   if (isStream || response.headersSent) {
     if (!response.headersSent) response.writeHead(httpCode, { 'content-type': 'application/json' });
-    // Clients made for etcd before 3.6 read `grpc_code` and `http_code`.
+    // Clients written for etcd versions before 3.6 read `grpc_code` and `http_code`.
     const older = {
       grpc_code: code,
       http_code: httpCode,
@@ -162,7 +162,7 @@ export function sendFailure(
     return;
   }
   if (code === Status.UNAUTHENTICATED) response.setHeader('www-authenticate', message);
-  // Clients made for etcd before 3.6, such as Patroni, read the text from `error`.
+  // Clients written for etcd versions before 3.6, such as Patroni, read the message from `error`.
   sendText(
     response,
     httpCode,

@@ -21,7 +21,7 @@ import { encodeJson, parseJson, PIECE_BYTES, toJson } from './json.js';
 export interface GatewayOptions {
   /** The services that clients can call. */
   readonly tables: readonly ServiceTable[];
-  /** The largest request that may enter the log. */
+  /** The size of the largest request that may be written to the Raft log. */
   readonly maxRequestBytes: number;
   readonly meters: CallMeters;
   readonly logger: Logger;
@@ -29,7 +29,7 @@ export interface GatewayOptions {
   readonly serving?: Promise<void>;
 }
 
-/** Methods by HTTP path, from the option `http` in the proto files. */
+/** Maps each HTTP path to its method. The paths come from the `http` option in the proto files. */
 const ROUTES: ReadonlyMap<string, Method> = new Map(
   [...METHODS.values()].flatMap((method) => method.http.map((path) => [path, method] as const)),
 );
@@ -54,7 +54,7 @@ const MAX_ANONYMOUS_BYTES = 64 * 1024;
 const MAX_OBJECT_BYTES = 16 * 1024;
 const BETWEEN_OBJECTS = /(?<=\})\s*(?=\{)/;
 
-/** A client that reads nothing of its response for this time is disconnected. */
+/** A client is disconnected if it reads no part of its response for this long. */
 const UNREAD_MS = 60_000;
 
 /** etcd's JSON API over HTTP. It calls the same handlers as the gRPC server. */
@@ -82,7 +82,10 @@ export class Gateway {
     return true;
   }
 
-  /** Ends streams and calls that wait for an event, so that clients connect to another member. */
+  /**
+   * Ends all streams, and all calls that are waiting for an event, so that their clients connect to
+   * another member.
+   */
   drain(): void {
     for (const call of this.#open) call.drain();
   }
@@ -129,7 +132,7 @@ export class Gateway {
     });
   }
 
-  /** The response has one line for each message. */
+  /** Runs a streaming call. Each message is sent as one line of the response. */
   async #callStream(method: Method, handler: StreamHandler, call: GatewayCall): Promise<void> {
     call.request.socket.setTimeout(0);
     const listener = handler(toServerStream(method, call), call);
@@ -140,8 +143,9 @@ export class Gateway {
   }
 
   /**
-   * Authenticates the caller early so that a large body is charged to its user. This matters
-   * because unauthenticated clients are evicted first.
+   * Authenticates the caller before the body is read, so that the memory of a large body is charged
+   * to the authenticated user. This matters because unauthenticated clients are evicted first when
+   * memory runs short.
    */
   #authenticateEarly(call: GatewayCall): void {
     if (call.memory.isAuthenticated) return;
@@ -150,7 +154,9 @@ export class Gateway {
     if (cancel) call.response.once('close', cancel);
   }
 
-  /** Reads a body with one message. An empty body is a message without fields. */
+  /**
+   * Reads a body that contains one message. An empty body counts as a message with no fields set.
+   */
   async #receiveMessage(
     method: Method,
     call: GatewayCall,
@@ -174,8 +180,8 @@ export class Gateway {
       if (call.memory.budget.scheduler.isOver) yield;
       if (!call.budget.isCancelled) onMessage(message);
     }
-    // Free the body when the response closes. Otherwise a rejected call would keep it in memory for
-    // as long as the client sends nothing more.
+    // Free the body when the response closes. Otherwise the body of a rejected call would stay in
+    // memory until the client sends more data.
     call.response.once('close', () => body.take());
     await call.receive(append);
     await call.memory.finish(pass());
@@ -226,7 +232,11 @@ export class Gateway {
   }
 }
 
-/** @throws if a small reply cannot be converted. The call stays open in that case */
+/**
+ * Sends the reply of a unary call.
+ *
+ * @throws if a small reply cannot be converted to JSON. In that case the call stays open.
+ */
 function sendReply(method: Method, call: GatewayCall, reply: Uint8Array): void {
   const { request, response, writer } = call;
   const json = toJson(method.response, reply);

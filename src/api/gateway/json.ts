@@ -1,6 +1,6 @@
 /*
- * proto3's JSON mapping, as in etcd's gateway: bytes in base64, 64-bit integers as strings, enums
- * by name, no zero values.
+ * Implements proto3's JSON mapping, as etcd's gateway does. Bytes are written in base64, 64-bit
+ * integers as strings, and enum values by name. Fields with a zero value are left out.
  */
 
 import { keyToBytes } from '../../kv/key.js';
@@ -23,7 +23,10 @@ export class JsonError extends StatusError {
  * long. One operation of a transaction has about five values.
  */
 const MAX_VALUES = 50_000;
-/** Every value except the first is preceded by one of these characters. */
+/**
+ * Each JSON value except the outermost one follows one of these characters, so counting them gives
+ * an upper bound on the number of values.
+ */
 const SEPARATORS = Buffer.from(',[{');
 /**
  * The maximum nesting depth of messages. It is limited because encoding each level copies all the
@@ -32,15 +35,21 @@ const SEPARATORS = Buffer.from(',[{');
 const MAX_DEPTH = 64;
 
 /**
- * Matches a string, which is a property name if a colon follows. The closing quote is optional, so
- * that no text is scanned twice.
+ * Matches a JSON string and the colon after it, if there is one. A colon marks the string as a
+ * property name. The closing quote is optional, so that an unterminated string also matches and is
+ * not scanned again.
  */
 const STRING_OR_NAME = /"([^"\\]*(?:\\.[^"\\]*)*)"?(\s*:)?/gs;
 const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
 /** Numbers with at most this many digits are exact in JavaScript. */
 const EXACT_DIGITS = 15;
 
-/** Parses JSON. Long numbers become strings, because they would be rounded. @throws JsonError */
+/**
+ * Parses JSON. Numbers with many digits are returned as strings, because JavaScript would round
+ * them.
+ *
+ * @throws JsonError
+ */
 export function parseJson(json: Buffer): unknown {
   if (hasTooManyValues(json)) {
     throw new JsonError(`the JSON text has more than ${MAX_VALUES} values`);
@@ -73,8 +82,9 @@ function hasLongName(text: string): boolean {
   let count = 0;
   for (const [, content = '', colon] of text.matchAll(STRING_OR_NAME)) {
     if (colon && content.length > MAX_HASHED_LENGTH) return true;
-    // A valid text has at most one name for each of its MAX_VALUES values. With more strings it is
-    // invalid, and the parser will stop at the error, so the rest need not be scanned.
+    // An acceptable text has at most MAX_VALUES values and at most one name per value. A text with
+    // more strings than that is invalid JSON. The parser will stop at the syntax error, so the rest
+    // of the text need not be scanned.
     if (++count > 2 * MAX_VALUES) break;
   }
   return false;
@@ -91,9 +101,9 @@ function hasTooManyValues(json: Buffer): boolean {
 }
 
 /**
- * Encodes the message that `json` represents. Integers may be strings, and enums may be names or
- * numbers. Fields may have their name in the proto file or its lowerCamelCase form. Unknown fields
- * and unknown names of enum values are ignored.
+ * Encodes the message that `json` represents. Integers may be given as strings, and enum values as
+ * names or numbers. A field name may be spelled as in the proto file or in lowerCamelCase. Unknown
+ * fields and unknown names of enum values are ignored.
  *
  * @throws JsonError
  */
@@ -148,7 +158,7 @@ function writeValue(writer: WireWriter, field: Field, json: unknown, depth: numb
   }
 }
 
-/** Also accepts the URL-safe alphabet, and text without padding. */
+/** Decodes base64. The text may use the URL-safe alphabet and may omit the padding. */
 function base64In({ name }: Field, text: string): Buffer {
   const bytes = Buffer.from(text, 'base64');
   // Node.js skips invalid characters when it decodes base64, so detect them by the decoded length.
@@ -192,8 +202,8 @@ function invalid(name: string, json: unknown): JsonError {
 export const PIECE_BYTES = 64 * 1024;
 
 /**
- * Converts an encoded message to JSON. The text of a large message comes in pieces, so that it
- * neither blocks the event loop nor is in memory as a whole.
+ * Converts an encoded message to JSON. The text of a large message is yielded in pieces, so that
+ * the conversion does not block the event loop and the whole text is never in memory at once.
  *
  * @throws MalformedMessageError
  */

@@ -8,18 +8,18 @@ import { PIECE_BYTES } from './json.js';
 const MESSAGE_BYTES = 512;
 
 interface QueuedMessage {
-  /** The amount that is charged to the connection for this message. */
+  /** The amount of memory that is charged to the connection for this message. */
   readonly bytes: number;
   readonly text: Iterator<string, void>;
 }
 
 /**
- * Writes messages as JSON. Messages are queued in their encoded form, which is smaller and may be
- * shared with other calls. They are converted during the client's scheduler turns, and no faster
- * than the client reads.
+ * Writes messages as JSON. Messages are queued in their protobuf encoding, which is smaller and may
+ * be shared with other calls. They are converted to JSON when the scheduler gives this client a
+ * turn, and no faster than the client reads them.
  */
 export class ResponseWriter {
-  /** Called when all messages were sent. */
+  /** Called when all queued messages have been sent. */
   onDrain: (() => void) | null = null;
   readonly #queue = new Fifo<QueuedMessage>();
   /** The bytes charged for messages that have not been sent completely. */
@@ -27,7 +27,10 @@ export class ResponseWriter {
   #isWriting = false;
   #end: (() => void) | null = null;
 
-  /** @param onError called if a message cannot be converted. The connection is closed then */
+  /**
+   * @param onError called if a message cannot be converted to JSON. In that case the connection is
+   *   also closed.
+   */
   constructor(
     private readonly response: ServerResponse,
     private readonly memory: ConnectionMemory,
@@ -35,8 +38,10 @@ export class ResponseWriter {
   ) {}
 
   /**
-   * @param encodedBytes the size of the message
-   * @param text its JSON, in pieces
+   * Queues a message for sending.
+   *
+   * @param encodedBytes the size of the encoded message
+   * @param text the JSON text of the message, in pieces
    * @param hadRoom see `ConnectionMemory.addUnread`
    * @returns false if the caller should wait for `onDrain`
    */
@@ -49,7 +54,7 @@ export class ResponseWriter {
     return this.#unsentBytes < PIECE_BYTES;
   }
 
-  /** Calls `end` when all messages were sent. */
+  /** Calls `end` as soon as all queued messages have been sent. */
   afterMessages(end: () => void): void {
     if (this.#isWriting) this.#end = end;
     else end();
@@ -70,7 +75,10 @@ export class ResponseWriter {
     });
   }
 
-  /** Writes about `PIECE_BYTES`, and continues when the operating system has taken them. */
+  /**
+   * Writes about `PIECE_BYTES` bytes of JSON. Writing continues once the operating system has
+   * accepted these bytes.
+   */
   #writePiece(): void {
     let piece = '';
     let completedBytes = 0;

@@ -4,29 +4,30 @@ import type { TLSSocket } from 'node:tls';
 import { sendText } from './http-server.js';
 
 /**
- * Which HTTP requests are accepted. The restrictions protect against web pages that someone in this
- * network opens in a browser.
+ * Defines which HTTP requests are accepted. The restrictions protect the member from malicious web
+ * pages, which could reach it through the browser of someone on the same network.
  */
 export interface HttpAccess {
   /** Other origins whose pages may send requests (`--cors`); `*` permits all. */
   readonly origins: ReadonlySet<string>;
   /**
-   * The host names that requests may use (`--host-whitelist`); `*` accepts any. Null accepts any
-   * name, except in requests from browsers.
+   * The host names to which requests may be addressed (`--host-whitelist`). `*` allows any name. If
+   * this field is null, only requests from browsers have their host name checked.
    */
   readonly hosts: ReadonlySet<string> | null;
-  /** The hosts in the URLs of this member, which are always accepted. */
+  /** The host names that appear in this member's own URLs. They are always accepted. */
   readonly ownHosts: ReadonlySet<string>;
 }
 
 export const DEFAULT_ACCESS: HttpAccess = { origins: new Set(), hosts: null, ownHosts: new Set() };
 
 /**
- * Rejects requests that a page of another site may have sent, and answers CORS preflights. gRPC
- * calls need no such check, because a browser sends a request with gRPC's content type to another
- * origin only after a preflight. See docs/decisions/0009-reject-requests-of-other-sites.md.
+ * Rejects requests that may have been sent by a web page from another site, and answers CORS
+ * preflights. gRPC calls need no such check, because a browser must send a preflight before any
+ * cross-origin request that has gRPC's content type. See
+ * docs/decisions/0009-reject-requests-of-other-sites.md.
  *
- * @returns false when the request was answered
+ * @returns false if this function has already answered the request
  */
 export function admit(
   access: HttpAccess,
@@ -52,9 +53,10 @@ export function admit(
 }
 
 /**
- * Protects against DNS rebinding: a page points its own host name at this member's address, so that
- * the browser treats the member as the page's own server. With TLS this is impossible, because the
- * certificate of the member does not contain that name.
+ * Checks the host name of a request to protect against DNS rebinding. In that attack, a web page
+ * makes its own host name resolve to this member's address, so that the browser treats the member
+ * as the page's own server. The attack is impossible with TLS, because the member's certificate
+ * does not contain the attacker's host name.
  */
 function isHostAccepted(
   { hosts, ownHosts }: HttpAccess,
@@ -71,9 +73,9 @@ function isHostAccepted(
 
 /**
  * Whether a browser may have sent the request. After DNS rebinding, browsers send no `Sec-Fetch-*`
- * headers, and no `Origin` with GET, but they always send `Accept-Language`. The fetch function of
- * Node.js sends that header too. It can be recognized because, unlike any browser, it sends
- * `Sec-Fetch-Mode` without `Sec-Fetch-Site`.
+ * headers, and their GET requests have no `Origin` header, but they always send `Accept-Language`.
+ * Node's `fetch` also sends `Accept-Language`. Unlike any browser, however, it sends
+ * `Sec-Fetch-Mode` without `Sec-Fetch-Site`, so its requests can be told apart.
  */
 function isFromBrowser({ method, headers }: IncomingMessage): boolean {
   if (headers.origin !== undefined || headers['sec-fetch-site'] !== undefined) return true;
@@ -107,7 +109,7 @@ function allowOrigin(response: ServerResponse, origin: string): void {
   response.setHeader('access-control-allow-headers', 'accept, content-type, authorization');
   response.setHeader('access-control-allow-methods', 'POST, GET, OPTIONS, PUT, DELETE');
   response.setHeader('access-control-allow-origin', origin);
-  // A cache must not use the response for another origin.
+  // This response is specific to one origin, so tell caches not to reuse it for other origins.
   if (origin !== '*') response.setHeader('vary', 'Origin');
 }
 

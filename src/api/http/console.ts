@@ -6,7 +6,7 @@ import { sendText } from './http-server.js';
 
 const PATH = '/console';
 
-/** The files that `npm run build` makes of src/console, with their content types. */
+/** The files that `npm run build` generates from src/console, with their content types. */
 const FILES: ReadonlyMap<string, string> = new Map([
   ['index.html', 'text/html; charset=utf-8'],
   ['main.js', 'text/javascript; charset=utf-8'],
@@ -15,8 +15,8 @@ const FILES: ReadonlyMap<string, string> = new Map([
 ]);
 
 /**
- * The page loads nothing from other hosts, runs no inline scripts, and other pages cannot show it
- * in a frame.
+ * The response headers for the console's files. They forbid the console to load anything from other
+ * hosts or to run inline scripts, and they forbid other pages to show it in a frame.
  */
 const HEADERS = {
   'content-security-policy':
@@ -25,7 +25,7 @@ const HEADERS = {
     "base-uri 'none'; form-action 'none'; frame-ancestors 'none'",
   'referrer-policy': 'no-referrer',
   'x-content-type-options': 'nosniff',
-  // The browser asks each time whether the file has changed, for example after an upgrade.
+  // Make the browser check for a newer file on every use, because an upgrade can change the file.
   'cache-control': 'no-cache',
   vary: 'accept-encoding',
 };
@@ -44,9 +44,9 @@ export type ConsolePages = (
 ) => boolean;
 
 /**
- * Serves the web console below /console. Files are read when they are requested for the first time.
+ * Serves the web console under /console. Each file is read from disk when it is first requested.
  *
- * @param access with `read-only`, the pages have no controls that change data
+ * @param access if this is `read-only`, the pages have no controls that change data
  */
 export function consolePages(access: 'on' | 'read-only'): ConsolePages {
   const files = new Map<string, ServedFile>();
@@ -91,7 +91,7 @@ export function consolePages(access: 'on' | 'read-only'): ConsolePages {
 }
 
 /**
- * Makes the addresses in the page relative, because a proxy may serve the member below any path.
+ * Makes the URLs in the page relative, because a proxy may expose the member under any path prefix.
  */
 function relativeTo(path: string, page: string): string {
   return page.replaceAll(`"${PATH}/`, `"${'../'.repeat(path.split('/').length - 2)}.${PATH}/`);

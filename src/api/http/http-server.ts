@@ -48,7 +48,7 @@ const MIN_SLICE_BYTES = 128;
 
 const connections = new WeakMap<Socket, HttpConnection>();
 
-/** The connection of a request that an HttpServer has received. */
+/** Returns the connection on which an HttpServer received the request. */
 export function findConnection({ socket }: IncomingMessage): HttpConnection {
   return connections.get(socket) as HttpConnection;
 }
@@ -61,8 +61,8 @@ export class HttpConnection implements ChargedConnection, Evictable, ServedConne
   readonly peerAddress: string;
   readonly memory: ConnectionMemory;
   /**
-   * Rejects the current request. The handler sets it, and clears it when it begins to execute the
-   * request.
+   * A function that rejects the current request. The request handler sets this field, and resets it
+   * to null when it begins to execute the request.
    */
   rejectRequest: (() => void) | null = null;
   idleSince = performance.now();
@@ -110,7 +110,8 @@ export class HttpServer {
     // There is no request timeout, because the body of a JSON stream may never end. The timeout of
     // the socket detects a stalled request instead.
     const limits = { keepAliveTimeout: 0, requestTimeout: 0, maxHeaderSize: MAX_HEADER_BYTES };
-    // Node must not answer any request by itself, because only #onRequest detects pipelining.
+    // Every request must reach #onRequest, because pipelining is detected only there. So Node must
+    // not answer any request by itself.
     const onRequest: RequestListener = (request, response) => this.#onRequest(request, response);
     const options = { ...limits, requireHostHeader: false, IncomingMessage: RequestWithShortNames };
     this.#server = createServer(options, onRequest);
@@ -125,8 +126,8 @@ export class HttpServer {
     socket.allowHalfOpen = true;
     socket.once('close', () => connection.memory.close());
     this.#server.emit('connection', socket);
-    // Node's parser reads all requests in a chunk, even after the socket was destroyed, so we pass
-    // it the chunk in slices.
+    // Node's parser processes every request in a chunk, even if the socket is destroyed partway
+    // through. So we split the chunk into slices, and stop as soon as the socket is destroyed.
     const parseInSlices = (chunk: Buffer): void => {
       for (let start = 0; start < chunk.length && !socket.destroyed;) {
         const found = chunk.indexOf(END_OF_HEADERS, start + MIN_SLICE_BYTES);
@@ -135,7 +136,7 @@ export class HttpServer {
         start = end;
       }
       // If no request is in progress, the chunk holds incomplete headers of the next request. The
-      // parser keeps them in memory, so charge them.
+      // parser keeps these headers in memory, so charge their size to the connection.
       if (!this.#busy.has(socket)) connection.memory.add(chunk.length);
     };
     const parse = interceptHttpParser(socket, inTurns(socket, connection.memory, parseInSlices));
@@ -155,7 +156,8 @@ export class HttpServer {
     this.#busy.add(socket);
     connection.idleSince = Infinity;
     socket.setTimeout(STALL_MS);
-    // Data that the operating system has not accepted yet stays in memory.
+    // Response data that the operating system has not accepted yet stays in memory, so charge it to
+    // the connection.
     onResponseEnded(response, () => memory.add(socket.writableLength));
     response.once('close', () => {
       socket.setTimeout(0);
@@ -169,7 +171,8 @@ export class HttpServer {
     const lacksHost = request.httpVersion === '1.1' && request.headers.host === undefined;
     if (lacksHost) sendText(response, 400, '400 Bad Request: missing required Host header\n');
     else this.listener(request, response);
-    // The request is charged after the handler has started, so that /metrics does not count itself.
+    // Charge the request's memory only after the handler has started, so that the figures in
+    // /metrics do not include the request for /metrics itself.
     memory.add(STREAM_BYTES + estimateHeaderBytes(request));
   }
 
@@ -184,9 +187,10 @@ export class HttpServer {
 }
 
 /**
- * Returns a listener for the data of a socket, which passes the data to `onChunk` in the
- * connection's next turn. Until then the data is charged to `memory` and stays in the socket, so
- * that the socket does not report its end before the data has been handled.
+ * Returns a listener for a socket's data. The listener passes the data to `onChunk` when the
+ * scheduler gives the connection its next turn. Until then, the data is charged to `memory` and
+ * kept in the socket's buffer, so that the socket does not emit `end` before the data has been
+ * handled.
  */
 function inTurns(
   socket: Socket,
@@ -196,8 +200,8 @@ function inTurns(
   let state: 'idle' | 'waiting' | 'reading' = 'idle';
   let chargedBytes = 0;
   const read: Task = () => {
-    // If a response has ended in the meantime, it has already released all of the connection's
-    // memory, so never release more than is still held.
+    // If a response has ended in the meantime, all memory charged to the connection was released at
+    // that point. So never release more than is still charged.
     memory.add(-Math.min(chargedBytes, memory.heldBytes));
     chargedBytes = 0;
     state = 'reading';

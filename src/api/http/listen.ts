@@ -23,7 +23,7 @@ export interface HttpListenerOptions {
   readonly listenUrls: readonly string[];
   /** Handles requests that are not gRPC. */
   readonly http: RequestListener;
-  /** For URLs with https. */
+  /** The TLS settings for `https` URLs. */
   readonly tls?: ServerTls | null;
   /** Limits the number of connections. By default there is no limit. */
   readonly connections?: ConnectionBudget;
@@ -36,13 +36,15 @@ export interface ClientListenerOptions
   extends HttpListenerOptions, Omit<GrpcServerOptions, 'toStatus' | 'logger'> {
   /** gRPC connections are not served until this promise resolves. */
   readonly serving?: Promise<void>;
-  /** Called when the listener closes. Has to end HTTP requests that wait for an event. */
+  /**
+   * Called when the listener closes. It must end all HTTP requests that are waiting for an event.
+   */
   readonly onDrain?: () => void;
 }
 
-/** Open ports of this member. */
+/** A set of ports on which this member is listening. */
 export interface OpenListener {
-  /** The URLs with the ports that were bound. */
+  /** The URLs that the member listens on, each with the port that was actually bound. */
   readonly addresses: readonly string[];
   /**
    * Shuts down gracefully. Stops accepting connections and calls, and ends streams so that their
@@ -76,8 +78,9 @@ export async function listenForHttp(options: HttpListenerOptions): Promise<OpenL
 
 /**
  * Listens for gRPC and HTTP clients on the same ports. The protocol is detected from the first
- * bytes of a connection or, with TLS, from the ALPN result. A client that can speak both versions
- * of HTTP gets 1.1, since gRPC clients offer only HTTP/2.
+ * bytes of a connection or, with TLS, from the ALPN result. gRPC clients offer only HTTP/2, so a
+ * client that offers both HTTP/1.1 and HTTP/2 is not a gRPC client and is served with HTTP/1.1.
+ *
  * @throws ListenError
  */
 export async function listenForClients(options: ClientListenerOptions): Promise<OpenListener> {
@@ -96,7 +99,7 @@ export async function listenForClients(options: ClientListenerOptions): Promise<
   });
   const http = new HttpServer(options.http, budget);
   /**
-   * Hands a connection to the gRPC or HTTP server. This goes through the scheduler, because
+   * Hands a connection to the gRPC or HTTP server. The handover is queued in the scheduler, because
    * thousands of clients can send their first bytes at once.
    */
   const accept = async (socket: Socket, isGrpc: boolean, commonName: string | null) => {
@@ -115,7 +118,7 @@ export async function listenForClients(options: ClientListenerOptions): Promise<
     ? new TlsAcceptor({
         ...tls,
         chooseProtocol: choose('http/1.1', 'h2'),
-        // A client without ALPN speaks HTTP/1.1, as in etcd.
+        // As in etcd, a client that does not use ALPN is assumed to speak HTTP/1.1.
         onSecure: (socket) =>
           void accept(socket, socket.alpnProtocol === 'h2', verifiedCommonName(socket)),
         logger,
@@ -135,7 +138,7 @@ export async function listenForClients(options: ClientListenerOptions): Promise<
   return withDrain(listeners, drain, logger, () => server.failCalls(SERVER_STOPPED));
 }
 
-/** Chooses the first of `supported` protocols that the client offers. */
+/** Returns a function that picks the first protocol in `supported` that the client offers. */
 function choose(...supported: readonly string[]): (offered: readonly string[]) => string | null {
   return (offered) => supported.find((protocol) => offered.includes(protocol)) ?? null;
 }

@@ -14,18 +14,19 @@ interface PageContent {
   readonly status: number;
   readonly text: string;
   /**
-   * Plain text by default. As in etcd, /health is also served as plain text, although it is JSON.
+   * The default is plain text. As in etcd, /health also uses this default, although its body is
+   * JSON.
    */
   readonly contentType?: string;
 }
 
-/** Results of /health, for the metrics. */
+/** Counts how often /health has succeeded and failed. The metrics report these counts. */
 export interface HealthCounts {
   successes: number;
   failures: number;
 }
 
-/** Handles one path. */
+/** Produces the response to a request for one URL path. */
 export type Page = (query: URLSearchParams) => Promise<PageContent>;
 
 /** Rejects with a short reason if the check fails. */
@@ -35,8 +36,8 @@ type Check = () => Promise<void>;
 const LOCAL_READ = RangeRequest.decode(RangeRequest.encode({ key: 'health', serializable: true }));
 
 /**
- * The probes by path: etcd's /health, and /livez and /readyz as in etcd 3.7, with a path for each
- * of their checks. Only raftkv has /can-stop.
+ * Returns the health probes, keyed by URL path. /health comes from etcd. /livez and /readyz work as
+ * in etcd 3.7, and each of their checks also has its own path. /can-stop exists only in raftkv.
  */
 export function probes(
   member: MemberApi,
@@ -72,13 +73,13 @@ export function probes(
   };
   const diskSpace: Check = async () => {
     const { isLow, isNeeded, freeBytes } = member.maintenance.disk;
-    // A member with an almost full disk stays ready if the cluster has no quorum without it, so
-    // that clients can delete keys to free space.
+    // A member whose disk is almost full stays ready if the cluster would have no quorum without
+    // this member. Clients can then still delete keys to free space.
     if (isLow && !isNeeded) throw new Error(`disk almost full, ${freeBytes} bytes free`);
   };
 
-  // A linearizable read needs only heartbeats, so it can succeed even if the disks of a majority
-  // hang. This check detects that case.
+  // A linearizable read needs only heartbeats, so it can succeed even if a majority of the voters
+  // have a hanging disk. This check detects that case.
   const commit: Check = async () => {
     const health = await member.reporter.recentHealth();
     if (health && health.tolerance < 0) {
@@ -114,8 +115,8 @@ export function probes(
     const text = JSON.stringify({ health: reason === '' ? 'true' : 'false', reason });
     return reason === '' ? { status: 200, text } : { status: 503, text: `${text}\n` };
   };
-  // /can-stop asks all peers for their status. Concurrent callers share one round of these
-  // requests, so that they cannot flood the peers.
+  // /can-stop asks all peers for their status. Concurrent callers share one round of status
+  // requests, so that many calls to /can-stop cannot flood the peers.
   let round: Promise<PageContent> | null = null;
   return new Map([
     ['/health', health],
@@ -134,7 +135,10 @@ async function canStop(member: MemberApi): Promise<PageContent> {
   return { status: 503, text: `${summary.message}; ${findingText(needed)}\n` };
 }
 
-/** Returns why a check fails, in the format of /health, or an empty string if it succeeds. */
+/**
+ * Runs a check. Returns the reason for its failure in the format that /health uses, or an empty
+ * string if the check succeeds.
+ */
 function describeFailure(name: string, check: Check): Promise<string> {
   return check().then(
     () => '',
@@ -157,7 +161,7 @@ function isDataUnavailable(error: unknown): boolean {
   return error instanceof MemberError && error.code === 'MEMBER_DATA_UNAVAILABLE';
 }
 
-/** Returns one probe that runs all `checks`, and one probe for each single check. */
+/** Returns one probe that runs all `checks`, and a separate probe for each individual check. */
 function checklist(path: string, checks: Record<string, Check>): [string, Page][] {
   const named = Object.entries(checks);
   const all: Page = (query) => {
@@ -171,7 +175,10 @@ function checklist(path: string, checks: Record<string, Check>): [string, Page][
   return [[path, all], ...single];
 }
 
-/** The response has one line per check if one fails, or if the client asks for `verbose`. */
+/**
+ * Runs the checks. The response lists the result of every check if any of them fails, or if the
+ * query contains `verbose`.
+ */
 async function runChecks(
   checks: readonly (readonly [name: string, check: Check])[],
   query: URLSearchParams,

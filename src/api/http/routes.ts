@@ -24,7 +24,7 @@ interface ListenerOptions {
 export interface HttpRoutesOptions extends ListenerOptions {
   readonly member: MemberApi;
   readonly health?: HealthCounts;
-  /** Without it, /metrics does not exist. */
+  /** Provides the content of /metrics. If this option is not set, /metrics is not served. */
   readonly metrics?: MetricsPage;
   /** Handles paths below /v3/. */
   readonly gateway?: Gateway;
@@ -114,7 +114,8 @@ async function sendPage(
 }
 
 /**
- * The text of the page for people who open the address in a browser. The status is 404, as in etcd.
+ * Returns the text that people see when they open the member's root URL in a browser. The text is
+ * sent with status 404, because etcd returns 404 for that URL.
  */
 function overview(paths: readonly string[]): string {
   const topLevel = paths.filter((path) => path.lastIndexOf('/') === 0);

@@ -4,38 +4,44 @@ import { destination } from 'pino';
 import { asError, RaftkvError } from '../../lib/errors.js';
 import { LimitedLog, type Logger } from '../../lib/logger.js';
 
-/** The file of `--audit-log` cannot be opened. The message is one line for the operator. */
+/**
+ * Thrown if the file given by `--audit-log` cannot be opened. The error message is a single line
+ * that is meant for the operator.
+ */
 class AuditFileError extends RaftkvError {
   readonly code = 'AUDIT_BAD_FILE';
 }
 
 /**
- * A file that exceeds this size is renamed to `<path>.1`, the previous `.1` to `.2`, and so on, and
- * a new file is started.
+ * When the audit log exceeds this size, it is renamed to `<path>.1` and a new file is started.
+ * Older files are renamed too: `<path>.1` becomes `<path>.2`, and so on.
  */
 const MAX_FILE_BYTES = 100 * 1024 * 1024;
-/** How many renamed files are kept. */
+/** The number of rotated files (`<path>.1`, `<path>.2`, and so on) that are kept. */
 const KEPT_FILES = 5;
 /** The maximum number of bytes waiting to be written to disk. Further lines are dropped. */
 const MAX_WAITING_BYTES = 8 * 1024 * 1024;
 
 export interface AuditLogOptions {
   readonly path: string;
-  /** The name of this member, for each line. */
+  /** The name of this member. It is included in every line of the audit log. */
   readonly member: string;
   readonly logger: Logger;
-  /** 100 MiB unless given. */
+  /** The file size at which the audit log is rotated. The default is 100 MiB. */
   readonly maxFileBytes?: number;
 }
 
-/** The audit log: a file of JSON lines that only its owner can read. Calls do not wait for it. */
+/**
+ * Writes the audit log, which is a file of JSON lines. Only the owner of the file can read it.
+ * Client calls do not wait until their entries are written.
+ */
 export class AuditLog {
   readonly #file: ReturnType<typeof destination>;
   #fileBytes = 0;
   #isClosed = false;
   /**
-   * Resolves when the file has been reopened. `close` waits for it, because closing the file during
-   * a reopen would never complete.
+   * Resolves when the file has been reopened. `close` waits for this promise, because closing would
+   * hang forever if it began while the file is being reopened.
    */
   #reopened: Promise<unknown> = Promise.resolve();
 
@@ -57,8 +63,8 @@ export class AuditLog {
   /** @throws AuditFileError when the file cannot be opened */
   static async open(options: AuditLogOptions): Promise<AuditLog> {
     try {
-      // Check first that the file can be opened, because otherwise pino would throw at process
-      // exit.
+      // Check that the file can be opened before passing it to pino. If pino fails to open a file,
+      // it throws when the process exits.
       const file = await open(options.path, 'a', 0o600);
       const { size } = await file.stat();
       await file.close();
@@ -73,7 +79,7 @@ export class AuditLog {
     }
   }
 
-  /** Never throws, and never waits. */
+  /** Appends an entry to the audit log. It never throws, and it does not wait for the disk. */
   readonly record = (entry: object): void => {
     const time = new Date().toISOString();
     const line = `${JSON.stringify({ time, member: this.options.member, ...entry })}\n`;
@@ -90,7 +96,10 @@ export class AuditLog {
     this.#file.reopen();
   }
 
-  /** Resolves when all entries are written or lost. */
+  /**
+   * Closes the file. Resolves when every pending entry has been written or, after an error,
+   * discarded.
+   */
   async close(): Promise<void> {
     this.#isClosed = true;
     await this.#reopened;
@@ -104,7 +113,7 @@ export class AuditLog {
     this.#fileBytes = 0;
     const { path } = this.options;
     for (let age = KEPT_FILES; age > 0; age--) {
-      // Ignore errors, because not all of the older files may exist.
+      // Ignore errors, because some of the older files may not exist.
       await rename(age === 1 ? path : `${path}.${age - 1}`, `${path}.${age}`).catch(
         () => undefined,
       );

@@ -8,18 +8,21 @@ import { EtcdError, Status, STATUS_NAMES } from '../../rpc/status.js';
 import type { RequestSummary } from './request-summary.js';
 
 /**
- * Which successful calls are recorded: methods with the option `audit: ADMIN`, or also writes
- * (`all`). Rejected calls are recorded at both levels.
+ * Selects which calls are recorded. The level `changes` records calls of methods that have the
+ * option `audit: ADMIN`. The level `all` also records writes. Calls that fail authentication or
+ * authorization are recorded at both levels.
  */
 export type AuditLevel = 'changes' | 'all';
 
-/** One call in the audit log. It never contains values, passwords or tokens. */
+/**
+ * The audit log entry for one call. It never contains the values of keys, nor passwords or tokens.
+ */
 export interface AuditEntry {
   /** The path of the gRPC method, such as `/etcdserverpb.KV/Put`. */
   readonly method: string;
   /**
-   * Null if the caller is not authenticated. For an `Authenticate` call, the user who tries to log
-   * in is in `about.user`.
+   * The caller's user name, or null if the caller is not authenticated. For an `Authenticate` call,
+   * `about.user` holds the name of the user who is trying to log in.
    */
   readonly user: string | null;
   /** See CallContext.peerAddress. */
@@ -27,8 +30,8 @@ export interface AuditEntry {
   /** The common name of the client's verified certificate. */
   readonly commonName: string | null;
   /**
-   * The name of the gRPC status, such as `OK`. After some errors, such as a timeout, the change may
-   * have been made.
+   * The name of the gRPC status, such as `OK`. With some errors, such as a timeout, the requested
+   * change may still have taken effect.
    */
   readonly outcome: string;
   /** The error text that the client received. */
@@ -37,11 +40,14 @@ export interface AuditEntry {
 }
 
 /**
- * A log line that reports how many of a user's calls were left out of the log, because of the
- * hourly limit, since the previous such line.
+ * A log line that reports how many of a user's calls were not recorded because the user had reached
+ * the hourly limit. The count covers the time since the previous line of this kind.
  */
 export interface Omission {
-  /** Null for the combined count of all callers that are anonymous or name an unknown user. */
+  /**
+   * The user whose calls were omitted. Anonymous callers and callers with an unknown user name are
+   * counted together, and for them this field is null.
+   */
   readonly user: string | null;
   readonly omitted: number;
 }
@@ -52,18 +58,18 @@ export interface AuditOptions {
   readonly level: AuditLevel;
 }
 
-/** The error messages that mark a call as rejected although its status code does not show that. */
+/** A call that fails with one of these messages counts as rejected, whatever its status code is. */
 const REJECTION_TEXTS = new Set<string>([EtcdError.userEmpty, EtcdError.permissionDenied]);
 
 /**
- * The maximum number of entries per user and hour for rejected calls and calls that need no
- * permission. Without a limit, anybody could fill the log files within minutes and push out all
- * other entries.
+ * The maximum number of entries that one user can cause per hour with calls that are rejected or
+ * that need no permission. Without a limit, anybody could fill the log files within minutes and
+ * push out all other entries.
  */
 export const MAX_LIMITED_ENTRIES = 500;
 /**
- * A large entry counts several times against MAX_LIMITED_ENTRIES: once for each block of this many
- * characters in its names and keys.
+ * A large entry counts as several entries towards MAX_LIMITED_ENTRIES. It counts once for every
+ * ENTRY_CHARACTERS characters of its request summary.
  */
 const ENTRY_CHARACTERS = 256;
 const HOUR_MS = 3_600_000;
@@ -72,8 +78,8 @@ const OMISSION_DELAY_MS = 10_000;
 /** Decides which calls the audit log contains. */
 export class Audit {
   /**
-   * Per user, the entries counted against this hour's limit, and the calls omitted since the last
-   * Omission.
+   * For each user, `#used` holds the number of entries that count towards this hour's limit, and
+   * `#omitted` holds the number of calls that were left out since the last Omission was written.
    */
   readonly #used = new Map<string | null, number>();
   readonly #omitted = new Map<string | null, number>();
@@ -96,9 +102,11 @@ export class Audit {
     const { audit } = method;
     const isSelected = audit === 'ADMIN' || (audit === 'WRITE' && this.options.level === 'all');
     if (!isSelected && !isRejection(failure)) return;
-    // A rejected call is summarized only if it is recorded, so that a flood costs little.
+    // Summarize a failed call only once it is certain to be recorded, so that a flood of rejected
+    // calls costs little.
     let about = failure === null ? summarize() : null;
-    // The method Alarm lists alarms (GET) and changes them. Listing is not recorded.
+    // The Alarm method can both list alarms (action GET) and change them. Calls that only list
+    // alarms are not recorded.
     if (about?.['action'] === 'GET') return;
     const user = call.caller?.user ?? null;
     const name = about && method.name === 'Authenticate' ? (about['user'] as string) : user;
@@ -122,15 +130,16 @@ export class Audit {
     });
   }
 
-  /** Writes the remaining counts of omitted calls. */
+  /** Writes the counts of omitted calls that have not been reported yet. */
   close(): void {
     this.#closed.abort();
     this.#writeOmissions();
   }
 
   /**
-   * Whether the call comes from an administrator, or is a permitted write by a user with write
-   * access.
+   * Whether the call is exempt from the hourly limit. A call is exempt if it comes from an
+   * administrator, or if it is a write by a user who has some write permission. Rejected calls are
+   * never exempt.
    */
   #isPrivileged(user: string | null, { access, audit }: Method, failure: CallStatus | null) {
     const { view } = this.auth;

@@ -22,11 +22,15 @@ const OVERHEAD_BYTES = 1024;
 
 /**
  * The status with which to reject a call, or null if the call may begin. Every call needs a
- * decision, so to keep it cheap, it is a promise only if the decision has to wait.
+ * decision, so decisions must be cheap. A promise is therefore used only if the result is not
+ * available immediately.
  */
 type Decision = CallStatus | null | Promise<CallStatus | null>;
 
-/** Authenticates callers, and checks the option `access` of methods. */
+/**
+ * Authenticates callers, and checks that they have the rights that a method's `access` option
+ * requires.
+ */
 export class Authorizer {
   /** The calls that wait until this member has applied a change of users or roles. */
   readonly #waiting = new LoginQueue();
@@ -36,8 +40,8 @@ export class Authorizer {
     private readonly member: Pick<MemberApi, 'auth' | 'linearizableRead'>,
     private readonly tokens: TokenScheme,
     /**
-     * Whether the common name of a client's certificate authenticates calls without a token
-     * (`--client-cert-auth`).
+     * Whether a call that carries no token is authenticated by the common name in the client's
+     * certificate (`--client-cert-auth`).
      */
     private readonly usesCertificates: boolean,
     private readonly logger: Logger,
@@ -46,8 +50,8 @@ export class Authorizer {
   }
 
   /**
-   * Sets `call.caller` unless it is already known. Returns the status with which to reject the
-   * call, or null.
+   * Authenticates and authorizes a request, and sets `call.caller` if the caller is not known yet.
+   * Returns the status with which to reject the call, or null if the call may begin.
    */
   checkRequest(method: Method, call: CallContext & WaitingCall, request: Buffer): Decision {
     const { name, access } = method;
@@ -59,8 +63,9 @@ export class Authorizer {
   }
 
   /**
-   * Assigns the call's connection to the caller's user if the credentials are valid. It never
-   * rejects the call, because the request is authorized later, when it has arrived completely.
+   * If the call's credentials are valid, records that its connection belongs to the authenticated
+   * user. This method never rejects the call, because the request is authorized later, when it has
+   * arrived completely. Returns a function that cancels the check.
    */
   authenticate(call: CallContext): () => void {
     let onCancel: (() => void) | null = null;
@@ -77,7 +82,12 @@ export class Authorizer {
     return () => onCancel?.();
   }
 
-  /** @param known the caller, if it is already known because the call comes from this process */
+  /**
+   * Decides whether the caller may call `method`.
+   *
+   * @param known the caller's credentials, if they are already known because the call comes from
+   *   this process
+   */
   check(
     method: Method,
     call: CallContext,
@@ -85,8 +95,8 @@ export class Authorizer {
     waiting: WaitingCall,
     access = method.access,
   ): Decision {
-    // Diagnostic calls do not wait for the member to catch up, so that it can report its status
-    // even when it cannot apply entries.
+    // Diagnostic calls do not wait until the member has applied pending changes of users and roles,
+    // so that the member can report its status even when it cannot apply entries.
     const isDiagnostic = method.local && access !== 'ROOT';
     if (isDiagnostic || !this.member.auth.isBehind) {
       return this.#decide(access, call, known, waiting);
@@ -141,8 +151,8 @@ export class Authorizer {
 }
 
 /**
- * Authorizes each message of a stream separately, because a token can expire. The messages stay in
- * order.
+ * Authorizes each message of a stream separately, because the token can expire while the stream is
+ * open. The messages are delivered in the order in which they arrived.
  */
 export class AuthorizedMessages implements WaitingCall {
   readonly #known: Credentials | null | undefined;
@@ -169,7 +179,8 @@ export class AuthorizedMessages implements WaitingCall {
       this.#isOver ? null : this.authorizer.check(this.method, this.call, this.#known, this);
     const act = (refusal: CallStatus | null): void => {
       if (this.#isOver) return;
-      // The watch service rejects each watch separately, and the stream stays open.
+      // A watch stream stays open even if the caller is not authorized. The watch service instead
+      // uses `denial` to reject each request to create a watch.
       if (this.method.name === 'Watch') this.call.denial = refusal;
       else if (refusal) return this.#refuse(refusal);
       deliver();

@@ -33,11 +33,12 @@ import type { Tracing } from './tracing.js';
  * call fails instead of waiting.
  */
 export const HAS_LEADER = 'hasleader';
-/** Metadata key of etcd's clients with the version of their API, such as `3.7`. */
+/** The metadata key in which etcd's clients send their API version, such as `3.7`. */
 const CLIENT_API_VERSION = 'client-api-version';
 /**
- * The maximum number of versions that are counted separately. Clients choose the version string,
- * and each one takes memory. Further versions and malformed strings are counted as `other`.
+ * The maximum number of versions that are counted separately. A limit is needed because clients can
+ * send any version string, and each distinct string takes memory. Further versions and malformed
+ * strings are counted as `other`.
  */
 const MAX_VERSIONS = 100;
 const VERSION = /^[\w.+-]{1,32}$/;
@@ -49,7 +50,7 @@ export interface InterceptorParts extends SlowRequestsParts {
   readonly tracing: Tracing | null;
 }
 
-/** Calls by the API version of the client, for the metrics. */
+/** The number of calls for each API version that clients have reported. Used for the metrics. */
 export type ClientRequests = ReadonlyMap<
   string,
   { readonly unary: number; readonly stream: number }
@@ -224,8 +225,8 @@ function methodAt(path: string): Method {
 }
 
 /**
- * As in etcd, a learner that was added by hand serves only methods with the option `on_learner`,
- * and serializable reads.
+ * As in etcd, a manually added learner serves only serializable reads and the methods that have the
+ * proto option `on_learner`.
  */
 function isServed(member: MemberApi, method: Method, request?: Buffer): boolean {
   if (method.onLearner || member.membership.servesClients) return true;

@@ -8,10 +8,10 @@ import type { MemberApi } from '../../member/api.js';
 const CHECKS_WITHOUT_LEADER = 4;
 
 /**
- * Ends streams that require a leader when the member has had no leader for some time. Opening a
- * stream during an election is allowed, because etcd's clients abandon a watch permanently when it
- * is rejected. After a leader fails, many clients reopen their watches on members that do not know
- * the new leader yet.
+ * When the member has had no leader for some time, this class ends the streams that require one.
+ * Opening such a stream during an election is still allowed: after a leader fails, many clients
+ * reopen their watches on members that do not know the new leader yet, and etcd's clients never
+ * retry a watch that was rejected.
  */
 export class LeaderMonitor {
   readonly #streams = new Set<() => void>();
@@ -23,7 +23,10 @@ export class LeaderMonitor {
     private readonly clock: Clock,
   ) {}
 
-  /** Calls `end` at most once. @returns a function that removes the stream */
+  /**
+   * Starts monitoring a stream, and returns a function that stops monitoring it. If the member has
+   * no leader for too long, `end` is called, at most once.
+   */
   add(end: () => void): () => void {
     this.#streams.add(end);
     this.#stopChecking ??= every(this.clock, this.member.electionTimeoutMs, () => this.#check());

@@ -6,14 +6,14 @@ import type { Method } from '../../rpc/service.js';
 import { MalformedMessageError } from '../../rpc/wire.js';
 import { findEnumName, readField } from '../fields.js';
 
-/** The maximum number of ranges shown per request, and of strings shown per field. */
+/** A summary shows at most this many key ranges, and at most this many strings of each field. */
 const MAX_SHOWN = 16;
-/** Control characters and invalid UTF-8: keys that contain them are shown in base64. */
+/** Matches control characters and invalid UTF-8. A key that contains either is shown in base64. */
 const UNREADABLE = /[^\P{C}]|\ufffd/u;
 
 /**
- * A key or a range of keys: `key` and `rangeEnd`, or `keyBase64` and `rangeEndBase64` if they are
- * not text.
+ * Describes a key or a range of keys in the fields `key` and `rangeEnd`. A value that is not
+ * readable text is given in `keyBase64` or `rangeEndBase64` instead.
  */
 export type KeySummary = Readonly<Record<string, string>>;
 
@@ -47,8 +47,8 @@ export function summarizeRequest({ log, request: type }: Method, request: Buffer
 }
 
 /**
- * @param rangeEnd as in etcd's requests: empty for a single key, a zero byte for all keys from
- *   `key` on
+ * @param rangeEnd has the same meaning as in etcd's requests. An empty string selects only `key`,
+ *   and a zero byte selects all keys greater than or equal to `key`.
  */
 export function summarizeKey(key: KeyString, rangeEnd: KeyString): KeySummary {
   return { ...keyText('key', key), ...(rangeEnd === '' ? {} : keyText('rangeEnd', rangeEnd)) };

@@ -7,12 +7,15 @@ import type { Method } from '../../rpc/service.js';
 import { Status, STATUS_NAMES } from '../../rpc/status.js';
 import { summarizeRequest } from './request-summary.js';
 
-/** Calls that begin within this time, in ms, share one reading of the event loop's idle time. */
+/** A measurement of the event loop's idle time is reused for this many milliseconds. */
 const IDLE_READING_MS = 0.5;
 
 export interface SlowRequestsParts {
   readonly member: Pick<MemberApi, 'measureStages'>;
-  /** Unary calls that take longer are logged, except for methods with the option `blocking`. */
+  /**
+   * Unary calls that take longer than this are logged, unless their method has the proto option
+   * `blocking`.
+   */
   readonly slowRequestMs: number;
   readonly clock: Clock;
   readonly logger: Logger;
@@ -25,10 +28,10 @@ interface EndedCall {
   readonly request: Buffer;
   readonly failure: CallStatus | null;
   readonly responseBytes: number;
-  /** Clock readings (ms). */
+  /** The times at which the call began and ended, in milliseconds. */
   readonly begunAt: number;
   readonly endedAt: number;
-  /** See `SlowRequests.idleMsAt`. */
+  /** The result of `SlowRequests.idleMsAt` when the call began. */
   readonly idleMsBefore: number;
 }
 
@@ -87,7 +90,9 @@ function rounded(times: Record<string, number>): Record<string, number> {
 }
 
 const MAX_COLLECTIONS = 256;
-/** The latest pauses for garbage collection. All members of a thread share them. */
+/**
+ * The most recent garbage collection pauses. All members that run in this thread share the list.
+ */
 const collections: PerformanceEntry[] = [];
 let observer: PerformanceObserver | null = null;
 

@@ -45,7 +45,7 @@ export class TraceExporter {
     if (this.#queue.length >= MAX_BATCH) this.#send();
   };
 
-  /** Sends the remaining spans, within FLUSH_TRACES_MS. */
+  /** Sends the remaining spans, but waits no longer than FLUSH_TRACES_MS. */
   async close(): Promise<void> {
     clearInterval(this.#timer);
     await Promise.race([this.#sendAll(), sleep(FLUSH_TRACES_MS, null, { ref: false })]);

@@ -8,7 +8,10 @@ import { Status, STATUS_NAMES } from '../../rpc/status.js';
 const SERVER = 2;
 const ERROR = 2;
 
-/** The statuses for which etcd marks a span as failed. They blame the server, not the request. */
+/**
+ * The statuses for which etcd marks a span as failed. They indicate a problem in the server rather
+ * than in the request.
+ */
 const SERVER_ERRORS: ReadonlySet<Status> = new Set([
   Status.UNKNOWN,
   Status.DEADLINE_EXCEEDED,
@@ -28,8 +31,8 @@ const TRACE_PARENT =
 export class Tracing {
   /**
    * @param onSpan receives spans that have ended
-   * @param samplingRate how many calls per million are traced, among those for which the client has
-   *   made no sampling decision
+   * @param samplingRate how many calls per million are traced. It applies only to calls for which
+   *   the client has made no sampling decision.
    */
   constructor(
     private readonly onSpan: (span: Span) => void,

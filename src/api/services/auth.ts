@@ -23,14 +23,19 @@ import { type ResponseEncoder, unary } from './handler.js';
 /** The permissions of the role root, as RoleGet returns them. */
 const EVERYTHING = { type: Permission_Type.READWRITE, key: '', rangeEnd: FROM_KEY };
 
-/** Decodes base64 with padding, and ignores line ends, as etcd does. Null if it is malformed. */
+/**
+ * Decodes padded base64, ignoring line breaks as etcd does. Returns null if `text` is malformed.
+ */
 function fromBase64(text: string): string | null {
   const joined = text.replace(/[\r\n]/g, '');
   const isValid = joined.length % 4 === 0 && /^[A-Za-z0-9+/]*={0,2}$/.test(joined);
   return isValid ? Buffer.from(joined, 'base64').toString() : null;
 }
 
-/** etcdserverpb.Auth. Changes go through the log, which holds only the hashes of passwords. */
+/**
+ * etcdserverpb.Auth. Changes go through the Raft log. The log contains password hashes, but never
+ * plaintext passwords.
+ */
 export function authService(
   member: MemberApi,
   encoder: ResponseEncoder,
@@ -66,7 +71,7 @@ export function authService(
       return encoder.encode(member.revision, method.response.encode(answer(request, call)));
     });
 
-  /** Users may read only what concerns themselves; root may read everything. */
+  /** Users may read only their own account and roles, but root may read everything. */
   const requireOwn = (call: CallContext, isOwn: boolean): void => {
     if (!isOwn) member.auth.permissionsFor(call.caller ?? null)?.checkRoot();
   };
@@ -88,8 +93,9 @@ export function authService(
   };
 
   /**
-   * Returns the password hash to store. A request without a password contains the hash instead. If
-   * the hash is empty too, no password will match.
+   * Returns the password hash to store. If the request has no plaintext password, the hash is taken
+   * from its `hashedPassword` field. If that field is also empty, no password will match the stored
+   * hash.
    */
   const newHash = async (
     request: AuthUserChangePasswordRequest,
@@ -99,7 +105,8 @@ export function authService(
     if (password !== '') return passwords.hash(name, password, call);
     const hash = fromBase64(hashedPassword);
     if (hash !== null) return hash;
-    // The hash is malformed. Return the same errors as etcd does then, in the same order.
+    // The hash is malformed. Run the checks that etcd runs in this case, in the same order, so that
+    // the client gets the same error.
     await member.linearizableRead(call);
     const user = member.auth.view.user(name);
     if (user === undefined) throw userNotFound();

@@ -19,8 +19,9 @@ import { unary } from './handler.js';
 
 /** raftkv.status.ClusterStatus. */
 export function clusterStatusService(member: MemberApi, logger: Logger): ServiceTable {
-  // MissingVoters needs no login, and asks all peers for their status. Concurrent callers share one
-  // round of these requests, so that they cannot flood the peers.
+  // Anyone can call MissingVoters without logging in, and the method asks all peers for their
+  // status. Concurrent calls share one round of status requests, so that callers cannot flood the
+  // peers.
   let round: Promise<string[]> | null = null;
   const findMissing = (): Promise<string[]> =>
     (round ??= member.reporter
@@ -68,7 +69,10 @@ export function clusterStatusService(member: MemberApi, logger: Logger): Service
   };
 }
 
-/** The names of the voters that are not healthy, if the cluster cannot commit without them. */
+/**
+ * Returns the names of the unhealthy voters if the cluster cannot commit without them. Otherwise,
+ * returns an empty list.
+ */
 export async function stalledVoters(member: MemberApi): Promise<string[]> {
   const health = await member.reporter.recentHealth();
   if (health === undefined || health.tolerance >= 0) return [];

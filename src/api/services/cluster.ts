@@ -11,10 +11,9 @@ import { BAD_MEMBER_URLS, StatusError } from '../errors.js';
 import { type ResponseEncoder, unary } from './handler.js';
 
 /**
- * etcdserverpb.Cluster. As in etcd, its headers have no revision.
+ * etcdserverpb.Cluster. As in etcd, the response headers of this service have no revision.
  *
- * @param unixSeconds the current time, which is part of the hash that becomes the id of a new
- *   member
+ * @param unixSeconds returns the current time, which is used to compute the id of a new member
  */
 export function clusterService(
   member: MemberApi,
@@ -62,8 +61,8 @@ export function clusterService(
 }
 
 /**
- * Encodes the `members` field of a response. It fits every response except MemberAddResponse,
- * because they all use the same field number.
+ * Encodes the `members` field of a response. The field has the same number in all responses of this
+ * service except MemberAddResponse, so the result can be used for any of the others.
  */
 function encodeMembers(members: readonly MemberRecord[]): Buffer {
   return MemberListResponse.encode({ members: sorted(members) });
@@ -78,7 +77,10 @@ function sorted(members: readonly MemberRecord[]) {
 const HTTP = /^https?:\/\/(\[[^\]\s]*\]|[^\s/:?#@[\]]*):\d*$/i;
 const UNIX = /^unixs?:\/\//i;
 
-/** The URLs of a new member in etcd's form, sorted; null if etcd would reject them. */
+/**
+ * Normalizes and sorts the URLs of a new member as etcd does. Returns null if etcd would reject
+ * them.
+ */
 export function normalizePeerURLs(given: readonly string[]): readonly string[] | null {
   const urls = given.map((url) => url.trim());
   if (urls.length === 0 || !urls.every((url) => HTTP.test(url) || UNIX.test(url))) return null;
@@ -86,8 +88,8 @@ export function normalizePeerURLs(given: readonly string[]): readonly string[] |
 }
 
 /**
- * Computes the id of a new member as etcd does: the first eight bytes of a SHA-1 over its sorted
- * URLs and the time.
+ * Computes the id of a new member as etcd does: the id is the first eight bytes of the SHA-1 hash
+ * of the member's sorted URLs and the current time.
  */
 export function addedMemberId(
   peerURLs: readonly string[],

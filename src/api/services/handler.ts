@@ -16,9 +16,9 @@ import { bigVarintSize, varintSize, writeBigVarint, writeVarint } from '../../rp
 import { StatusError, toStatus } from '../errors.js';
 
 /**
- * An entry for a table of handlers: `handle` gets the decoded request and returns the encoded
- * response. What it throws becomes the status of the call. Use it for methods that are not on the
- * hot path.
+ * Creates the `ServiceTable` entry for a unary method. `handle` gets the decoded request and
+ * returns the encoded response. If it throws, the error becomes the status of the call. Use this
+ * function for methods that are not on the hot path.
  */
 export function unary<Request>(
   method: Method<Request, unknown>,
@@ -47,8 +47,9 @@ export function unary<Request>(
 export type SendResponse = (response: Uint8Array) => Promise<boolean>;
 
 /**
- * Resolves to the result of `read` when a response of its size may be sent, and to null when the
- * client has gone away. A result for which there is no room is discarded, and read again later.
+ * Calls `read`, and resolves to its result if the stream has room for a response of that size.
+ * Otherwise, the result is discarded and `read` is called again later. Resolves to null if the
+ * client has gone away.
  */
 export type ReadWithRoom = <T>(
   read: () => Promise<T>,
@@ -61,8 +62,8 @@ const NO_REQUEST: CallStatus = {
 };
 
 /**
- * The handler of a method with one request and a stream of responses. What `handle` throws becomes
- * the status of the call.
+ * Creates the handler of a method with one request and a stream of responses. If `handle` throws,
+ * the error becomes the status of the call.
  */
 export function responseStream<Request>(
   method: Method<Request, unknown>,
@@ -122,7 +123,7 @@ export function responseStream<Request>(
   };
 }
 
-/** Field 1 of every response, length-delimited. */
+/** The protobuf tag of the header, which is field 1 of every response and is length-delimited. */
 const HEADER_TAG = 0x0a;
 const CLUSTER_ID_TAG = 0x08;
 const MEMBER_ID_TAG = 0x10;
@@ -147,8 +148,8 @@ export class ResponseEncoder {
   }
 
   /**
-   * A response: the header with `revision` and the current term, then `body`. As in proto3, a
-   * revision of 0 is omitted.
+   * Encodes a response that consists of a header followed by `body`. The header contains `revision`
+   * and the current term. As in proto3, a revision of 0 is omitted.
    */
   encode(revision: number, body: Uint8Array): Buffer {
     const { term } = this.member;

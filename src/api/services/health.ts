@@ -17,7 +17,7 @@ const UNKNOWN_SERVICE: CallStatus = { code: Status.NOT_FOUND, message: 'unknown 
 /** The health of the member. In the health protocol this is the service with an empty name. */
 export interface ServingState {
   readonly table: ServiceTable;
-  /** Sends the state to all clients that watch it. */
+  /** Sets the health state, and sends it to all clients that watch it. */
   setServing(isServing: boolean): void;
 }
 

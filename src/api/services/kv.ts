@@ -29,8 +29,8 @@ const DEFAULT_MAX_TXN_OPS = 128;
 
 /**
  * etcdserverpb.KV. Each method checks the request, calls the member and adds a header to the
- * result. A write enters the Raft log as the client's encoded request, so the decoded request is
- * only used for the checks.
+ * result. A write request is stored in the Raft log exactly as the client encoded it, so the
+ * decoded request does not have to be encoded again.
  *
  * This is the hot path, so the handlers take callbacks. Other services use `unary`, which allocates
  * a promise per call.
@@ -42,8 +42,8 @@ export function kvService(
   maxTxnOps = DEFAULT_MAX_TXN_OPS,
 ): ServiceTable {
   /**
-   * @param check throws a KvError if the request is invalid regardless of the store; then nothing
-   *   is proposed
+   * @param check throws a KvError if the request is invalid regardless of what the store contains.
+   *   In that case, nothing is proposed.
    */
   const method = <Request>(
     { path, request: type }: Method<Request, unknown>,

@@ -67,7 +67,7 @@ export function leaseService(
  */
 export const MAX_WAITING_RESPONSES = 10_000;
 
-/** The memory of a renewal in progress. */
+/** The estimated memory usage of a lease renewal that is in progress. */
 const RENEWAL_BYTES = 1024;
 
 /** A renewal in progress. `response` is null until the member has answered. */
@@ -75,7 +75,7 @@ interface Renewal {
   response: Buffer | null;
 }
 
-/** LeaseKeepAlive: each request renews a lease. Responses have the order of the requests. */
+/** LeaseKeepAlive: each request renews a lease. Responses are sent in request order. */
 export function keepAliveStream(
   member: MemberApi,
   encoder: ResponseEncoder,

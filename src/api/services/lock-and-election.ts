@@ -26,7 +26,7 @@ import {
 } from './handler.js';
 import { recipeBytes, RecipeError, type RecipeParts, Recipes, RecipeStore } from './recipes.js';
 
-/** v3lockpb.Lock: clients in any language take a lock with one call. */
+/** The v3lockpb.Lock service, which lets a client in any language acquire a lock with one call. */
 function lockService(recipes: Recipes, encoder: ResponseEncoder): ServiceTable {
   return {
     unary: new Map([
@@ -51,7 +51,7 @@ function lockService(recipes: Recipes, encoder: ResponseEncoder): ServiceTable {
   };
 }
 
-/** v3electionpb.Election. The owner of the oldest key leads. */
+/** v3electionpb.Election. The candidate with the oldest key is the leader of the election. */
 function electionService(recipes: Recipes, encoder: ResponseEncoder): ServiceTable {
   return {
     unary: new Map([

@@ -95,7 +95,7 @@ async function moveLeader(member: MemberApi, target: bigint): Promise<void> {
   }
 }
 
-/** StatusResponse without its header. */
+/** Encodes a StatusResponse without its header. */
 function encodeStatus(member: MemberApi): Buffer {
   const status = member.status();
   const { quotaBytes } = member.maintenance;
@@ -149,9 +149,9 @@ const UNKNOWN_ACTION = etcd(Status.UNKNOWN, 'unknown method');
 const VERSION = /^\d{1,18}\.\d{1,18}(\.\d{1,18}(-[0-9A-Za-z.-]*)?(\+.*)?)?$/;
 
 /**
- * Rejects a Downgrade request with the same errors as etcd. No earlier version could read the data,
- * so no target version is valid and no downgrade is ever in progress. As in etcd, CANCEL succeeds
- * anyway.
+ * Rejects a Downgrade request with the same errors as etcd. There is no earlier version that can
+ * read raftkv's data, so no target version is valid and no downgrade is ever in progress. As in
+ * etcd, CANCEL succeeds anyway.
  */
 async function checkDowngrade(
   member: MemberApi,
@@ -183,7 +183,8 @@ export function snapshotHandler(
 ): StreamHandler {
   const open = new CallerTree();
   return responseStream(MaintenanceService.Snapshot, logger, async (_request, send, { budget }) => {
-    // The last two slots are reserved for callers that hold fewer snapshots than another caller.
+    // The last two slots are reserved for fairness. A caller may use them only if another caller is
+    // downloading more than twice as many snapshots.
     const limit = open.hasLargerRival(budget.owner.path) ? MAX_SNAPSHOTS : MAX_SNAPSHOTS - 2;
     if (open.amount >= limit) throw new StatusError(TOO_MANY_REQUESTS);
     const usage = open.at(budget.owner.path);
@@ -198,9 +199,9 @@ export function snapshotHandler(
 }
 
 /**
- * Waits until the member has applied all acknowledged writes. If no majority of the voters is
- * reachable and able to store entries, this function resolves to false instead of failing, because
- * that is when a backup is needed most.
+ * Waits until the member has applied all acknowledged writes. This requires a majority of the
+ * voters to be reachable and able to store entries. Without such a majority, the function resolves
+ * to false instead of failing, because a backup is needed most in that situation.
  */
 async function catchUp(
   member: Pick<MemberApi, 'linearizableRead' | 'reporter'>,
@@ -217,8 +218,9 @@ async function catchUp(
 }
 
 /**
- * As in etcd, `remaining_bytes` counts only the database. It is 0 in the last response with
- * database bytes, and in the following response with the SHA-256. Always closes the backup.
+ * Sends the backup and always closes it. As in etcd, `remaining_bytes` counts only the bytes of the
+ * database, not the SHA-256 checksum that follows them. The field is therefore 0 both in the
+ * response that ends the database and in the response that carries the checksum.
  */
 async function sendBackup(backup: Backup, isConfirmed: boolean, send: SendResponse): Promise<void> {
   const fields = { version: ETCD_CLUSTER_VERSION, raftkvIsUnconfirmed: !isConfirmed };

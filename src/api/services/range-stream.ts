@@ -100,7 +100,7 @@ function range(member: MemberApi, request: RangeRequest, call: CallContext): Pro
   return promised((done) => member.range(request, call, done));
 }
 
-/** RangeStreamResponse, whose only field is a RangeResponse. */
+/** Encodes a RangeStreamResponse, whose only field is a RangeResponse. */
 function encodeResponse(rangeResponse: Uint8Array): Buffer {
   return new WireWriter().content(1, rangeResponse).finish();
 }

@@ -41,10 +41,16 @@ import { unary } from './handler.js';
  * caller, and use the same keys as Go's package `concurrency`.
  */
 
-/** The memory of a call that waits for a lock or an election, with its watch. */
+/**
+ * The estimated memory usage of a call that waits for a lock or an election, including the watch
+ * that the call creates.
+ */
 const RECIPE_BYTES = 16 * 1024;
 const NAME_COPIES = 4;
-/** The TTL of the lease that a call without a lease gets. As in etcd, no one renews it. */
+/**
+ * If a call specifies no lease, a lease with this TTL is granted for it. As in etcd, that lease is
+ * not renewed automatically.
+ */
 const DEFAULT_TTL_SECONDS = 60;
 
 /** The services of the member that the recipes use. */
@@ -58,12 +64,12 @@ export interface RecipeParts {
 /** Gives a recipe access to the key-value store on behalf of one client call. */
 export class RecipeStore implements QueueStore {
   /**
-   * The budget for the requests that the recipe makes. They are charged to the client's call, but
-   * they continue if that call is cancelled.
+   * The budget for the requests that the recipe makes. These requests are attributed to the
+   * client's connection, but they continue even if the client's call is cancelled.
    */
   readonly #budget: CallBudget;
 
-  /** @param signal ends the waiting for keys */
+  /** @param signal aborts any wait in `untilEvent` or `untilDeleted` */
   constructor(
     private readonly parts: RecipeParts,
     private readonly context: CallContext,
@@ -77,8 +83,9 @@ export class RecipeStore implements QueueStore {
   }
 
   /**
-   * Calls a method of the member. By default, the request does not start after the client's
-   * deadline. Requests that release a lock pass Infinity as the timeout, so that they always run.
+   * Calls a method of the member. By default, the request is not executed if the client's deadline
+   * has already passed. Requests that release a lock pass Infinity as the timeout, so that they
+   * always run.
    */
   async call<Request, Response>(
     method: Method<Request, Response>,
@@ -105,7 +112,7 @@ export class RecipeStore implements QueueStore {
     return this.call(KVService.Txn, txn, timeoutMs) as Promise<TxnResponse>;
   }
 
-  /** Executes `request` unless the key was deleted after `createRevision`. */
+  /** Executes `request` only if `key` still exists and was created at `createRevision`. */
   changeIfCreatedAt(
     key: Buffer,
     createRevision: number,
@@ -127,10 +134,11 @@ export class RecipeStore implements QueueStore {
   }
 
   /**
-   * Resolves after the first event for which `isLast` returns true, or when the history was
-   * compacted. Rejects when the caller loses the permission to read the keys. This method watches
-   * the member directly, so that events arrive in the same turn of the event loop. That lets the
-   * writes of the old and the new owner of a lock share one disk write.
+   * Resolves after the first event for which `isLast` returns true, or when a compaction ends the
+   * watch. Rejects when the caller loses the permission to read the keys. This method calls
+   * `member.watch` directly instead of using the Watch service, so that an event arrives in the
+   * event loop turn in which it occurs. As a result, requests from the previous owner of a lock and
+   * from the next owner can be stored in one disk write.
    */
   untilEvent(
     { key, rangeEnd = '' }: KeySelector,
@@ -177,7 +185,8 @@ export class RecipeStore implements QueueStore {
 }
 
 /**
- * Estimates the memory of a recipe call. The name is copied into several keys, ranges and requests.
+ * Estimates the memory usage of a recipe call. The request size counts several times, because the
+ * name of the lock or election is copied into several keys, ranges and requests.
  */
 export function recipeBytes(requestBytes: number): number {
   return RECIPE_BYTES + NAME_COPIES * requestBytes;
@@ -202,11 +211,13 @@ export interface OwnedKey {
 /**
  * Runs the calls of the services Lock and Election.
  *
- * Calls with the same lease share a key. A client may repeat a call at another member while this
- * one is paused, and the calls can reach the log in either order. Each call therefore writes the
- * key even if it exists, so that the other call can tell that the key is still in use.
+ * Calls with the same name and lease use the same key. While this member is paused, a client may
+ * retry its call on another member, and the two calls can reach the Raft log in either order. Each
+ * call therefore writes the key even if it exists, so that the other call can tell that the key is
+ * still in use.
  *
- * Invariant: a call that fails never removes a key that another call has returned as the owner.
+ * Invariant: once a call has told its client that the key owns the lock or leads the election, the
+ * failure of another call never removes that key.
  */
 export class Recipes {
   constructor(readonly parts: RecipeParts) {}
@@ -218,8 +229,8 @@ export class Recipes {
     return unary(method, this.parts.logger, (request, context, requestBytes) => {
       const cancelled = new AbortController();
       context.onCancel(() => cancelled.abort());
-      // Under memory pressure, refuse only calls that wait. The others, such as Unlock, release
-      // memory.
+      // Under memory pressure, refuse only blocking calls (Lock and Campaign). Other calls, such as
+      // Unlock, release memory.
       if (method.blocking && !context.budget.mayGrow) throw new StatusError(TOO_MANY_REQUESTS);
       context.budget.charge(recipeBytes(requestBytes));
       const store = new RecipeStore(this.parts, context, cancelled.signal);
@@ -228,8 +239,9 @@ export class Recipes {
   }
 
   /**
-   * etcd's server runs these recipes through its own client, so every error reaches the caller as
-   * UNKNOWN with the original text.
+   * Converts an error of `work` to the status that etcd would return. etcd's server runs these
+   * recipes through an internal client, so their errors reach the caller with the code UNKNOWN and
+   * the original message.
    */
   async withStatus<T>(work: Promise<T>): Promise<T> {
     try {
@@ -252,8 +264,8 @@ export class Recipes {
   }
 
   /**
-   * Creates a key in the queue of `name`, and waits until it is the oldest. Removes the key if the
-   * client has cancelled the call.
+   * Adds a key to the queue of the lock or election called `name`, and waits until that key is the
+   * oldest in the queue. Removes the key if the client has cancelled the call.
    *
    * @param value if null, an existing key keeps its value
    * @param lost the error message to use if the key is deleted while the call waits
@@ -303,9 +315,10 @@ export class Recipes {
   }
 
   /**
-   * Removes the key unless a later call has written it. If this call did not create the key and the
-   * key is the oldest, it is also kept, because an earlier call may have returned it. Never
-   * rejects. Without a majority, the key remains until its lease expires.
+   * Removes the key of a failed call, except in two cases. The key is kept if a later call has
+   * written it. It is also kept if it existed before this call and is the oldest in the queue,
+   * because an earlier call may have told its client that the key is the owner. This method never
+   * rejects. If the cluster has no quorum, the key remains until its lease expires.
    */
   async #remove(
     store: RecipeStore,

@@ -11,7 +11,7 @@ import {
 import type { ServiceTable } from '../../rpc/handlers.js';
 import { unary } from './handler.js';
 
-/** raftkv.status.Restore. src/kv/restore.ts executes the steps. */
+/** The raftkv.status.Restore service. The steps of a restore are executed in src/kv/restore.ts. */
 export function restoreService(
   member: MemberApi,
   logger: Logger,

@@ -7,20 +7,20 @@ import type { ResponseEncoder } from './handler.js';
 export interface EventStyle {
   readonly watchId: bigint;
   readonly prevKv: boolean;
-  /** Split large responses. */
+  /** Whether large responses are split into fragments. */
   readonly fragment: boolean;
 }
 
 /**
  * The maximum number of responses cached for the same events. Responses differ by watch id, and a
- * small cache is enough because most streams use only the first few ids.
+ * small cache is enough because most streams use the same few watch ids, counting up from 0.
  */
 const KEPT_RESPONSES = 8;
 
 /**
- * Encodes events as WatchResponses. Streams with equal watches get the same bytes, which are
- * encoded once. This works because `WatchHub` calls those watches one after the other with the same
- * array of events, in one turn of the event loop.
+ * Encodes events as WatchResponses. If several streams have identical watches, the response is
+ * encoded once and shared among them. This works because `WatchHub` calls those watches one after
+ * the other with the same array of events, in one turn of the event loop.
  */
 export class EventResponses {
   #events: readonly KeyChange[] | null = null;
@@ -28,7 +28,8 @@ export class EventResponses {
   readonly #fields = new WeakMap<readonly KeyChange[], Buffer>();
 
   /**
-   * @param fragmentBytes the size limit for parts of a split response. A single event may be larger
+   * @param fragmentBytes the size limit for each part of a split response. A part that contains
+   *   only one event may exceed the limit.
    */
   constructor(
     private readonly encoder: ResponseEncoder,
@@ -36,7 +37,8 @@ export class EventResponses {
   ) {}
 
   /**
-   * Returns one response or its parts. `events` must not change afterwards.
+   * Encodes the events as one response, or as several fragments if the response has to be split.
+   * The caller must not modify `events` afterwards.
    *
    * @param isPartial whether the last response is also marked as a fragment
    */
@@ -59,14 +61,15 @@ export class EventResponses {
     return responses;
   }
 
-  /** The fields before the events of a response. */
+  /** Encodes the fields that precede the events in a response: the header and the watch id. */
   prefix(revision: number, watchId: bigint): Buffer {
     return Buffer.concat([this.encoder.encode(revision, EMPTY_BODY), encodeWatchId(watchId)]);
   }
 
   /**
-   * Encodes the `events` field for one part of a large revision. All watches that share a part have
-   * the same `prevKv`.
+   * Encodes the `events` field for one part of a revision whose events are delivered in several
+   * parts. The result is cached regardless of `prevKv`, because all watches that receive the same
+   * array of events have the same `prevKv`.
    */
   eventsField(events: readonly KeyChange[], prevKv: boolean): Buffer {
     let field = this.#fields.get(events);

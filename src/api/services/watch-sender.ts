@@ -10,8 +10,8 @@ import type { EventResponses, EventStyle } from './watch-responses.js';
 import type { WholeResponse, WholeResponses } from './whole-responses.js';
 
 /**
- * The maximum total size of the events of one revision, for a watch without `fragment`. A larger
- * revision cancels the watch.
+ * A watch without the `fragment` option is cancelled if its events for a single revision exceed
+ * this size in total.
  */
 const MAX_WHOLE_RESPONSE_BYTES = 128 * 1024 * 1024;
 
@@ -24,12 +24,12 @@ const UNREAD: CallStatus = etcd(
   'the client does not read the responses to its watch requests',
 );
 
-/** The limit, per stream, on replies to watch requests that the client has not read. */
+/** The maximum total size of the unread replies to watch requests on one stream. */
 export const MAX_UNREAD_NOTICE_BYTES = 2 * 1024 * 1024;
 /** The overhead that is counted for each unread reply, in addition to its bytes. */
 const UNREAD_NOTICE_BYTES = 200;
 
-/** What the senders of all streams share. */
+/** The objects that all instances of `WatchSender` share. */
 export interface SenderContext {
   readonly encoder: ResponseEncoder;
   readonly responses: EventResponses;
@@ -45,12 +45,15 @@ export interface SentWatch extends EventStyle {
 }
 
 /**
- * A large revision that is being sent. The stream sends nothing else in the meantime, because
- * clients join fragments only if no other response is between them.
+ * The state of sending a revision whose events are so large that they are delivered in parts. The
+ * stream sends nothing else in the meantime, because clients join fragments only if no other
+ * response is between them.
  */
 interface Transfer {
   readonly watch: SentWatch;
-  /** For a watch without `fragment`: the encoded parts so far. */
+  /**
+   * The encoded parts that have been collected so far. Used only for watches without `fragment`.
+   */
   readonly parts: Buffer[];
   bytes: number;
   /** All parts have been collected and are waiting to be joined. */
@@ -67,13 +70,13 @@ export class WatchSender {
    */
   readonly #waiting = new Set<SentWatch>();
   /**
-   * True while the client is slow. Events wait until it has read its messages. Replies to its
-   * requests are still sent, up to a limit.
+   * True while the client is slow. Events are held back until the client has read the earlier
+   * responses. Replies to the client's requests are still sent, up to a limit.
    */
   #isBlocked = false;
   #unreadNoticeBytes = 0;
   #transfer: Transfer | null = null;
-  /** Notified when there may be room again, and when a transfer has ended. */
+  /** Notified when the stream may have room for responses again, and when a transfer has ended. */
   readonly #changed = new Condition();
   #waitsForWholeResponses = false;
 
@@ -91,7 +94,10 @@ export class WatchSender {
     return this.#isBlocked || this.#transfer !== null;
   }
 
-  /** @returns false if the client is slow. The stream resumes the watch later */
+  /**
+   * @returns false if the events cannot be sent now, for example because the client is slow. In
+   *   that case, the sender resumes the watch later.
+   */
   sendEvents(
     watch: SentWatch,
     events: readonly KeyChange[],
@@ -111,7 +117,8 @@ export class WatchSender {
 
   /** Like `sendEvents`, but only checks whether events could be sent. */
   canSend(watch: SentWatch): boolean {
-    // A closed stream can still have watches, because they are cancelled in later turns.
+    // A closed stream can still have watches, because they are cancelled in later turns of the
+    // event loop.
     if (this.isClosed) return false;
     const transfer = this.#transfer;
     const canSend =
@@ -122,7 +129,10 @@ export class WatchSender {
     return canSend;
   }
 
-  /** Sends a response without events. If a transfer is in progress, the response follows it. */
+  /**
+   * Sends a response without events. If a transfer is in progress, the response is sent after the
+   * transfer ends.
+   */
   sendNotice(watchId: bigint, notice: WatchNotice, revision: number): void {
     if (this.isClosed) return;
     const response = this.context.encoder.encode(revision, encodeWatchNotice(watchId, notice));
@@ -207,8 +217,8 @@ export class WatchSender {
       parts: transfer.parts,
       isCancelled: () => this.#transfer !== transfer,
       untilRoom: async () => {
-        // A small response is sent without waiting for room. Otherwise it would wait until its
-        // client reads, and block the other streams' responses that are queued behind it.
+        // A small response is sent without waiting for room. Otherwise, a slow client would delay
+        // this response and all responses of other streams that are queued behind it.
         if (transfer.bytes <= SMALL_RESPONSE_BYTES) return true;
         while (this.#transfer === transfer) {
           // If there is no room even for an empty response, the client has not read its earlier

@@ -33,14 +33,14 @@ import { WholeResponses } from './whole-responses.js';
 export const DEFAULT_PROGRESS_INTERVAL_MS = 10 * 60 * 1000;
 
 /**
- * Each stream's progress interval is longer by up to a tenth, so that the streams do not all send
- * their notifications at once.
+ * Each stream lengthens its progress interval by a random amount of up to one tenth, so that the
+ * streams do not all send their notifications at once.
  */
 const JITTER_DIVISOR = 10;
 
 export interface WatchServiceOptions {
   readonly progressIntervalMs: number;
-  /** Larger responses are split for watches with `fragment`. */
+  /** If a watch has the `fragment` option, responses larger than this are split. */
   readonly fragmentBytes: number;
   readonly clock: Clock;
   readonly random: Random;
@@ -70,7 +70,10 @@ export function watchService(
   return { unary: new Map(), streams: new Map([[WatchService.Watch.path, open]]) };
 }
 
-/** The watch id in responses for rejected watches, and for the progress of the whole stream. */
+/**
+ * The watch id that a response carries if it rejects a new watch or reports the progress of the
+ * whole stream.
+ */
 const NO_WATCH = -1n;
 const EMPTY_KEY = '\0';
 
@@ -81,7 +84,7 @@ const REFUSALS = {
   memory: 'etcdserver: too many watches, the memory for clients is exhausted',
 } as const;
 
-/** What a stream needs of its service. */
+/** The dependencies and settings that the Watch service passes to each stream. */
 export interface WatchStreamContext extends SenderContext {
   readonly member: MemberApi;
   readonly logger: Logger;
@@ -204,7 +207,10 @@ export class WatchStream implements StreamListener {
     }
   }
 
-  /** Cancels watches whose user has lost the permission. etcd does not do that. */
+  /**
+   * Cancels each watch whose user may no longer read the watched keys. etcd keeps such watches
+   * running.
+   */
   #onAuthChanged(): void {
     if (!this.context.member.auth.view.isEnabled) return;
     for (const watch of [...this.#watches.values()]) {
@@ -219,7 +225,7 @@ export class WatchStream implements StreamListener {
     this.sender.sendNotice(NO_WATCH, { created: true, canceled: true, cancelReason }, revision);
   }
 
-  /** The id that the client has chosen, or the next free one. */
+  /** Returns the watch id that the client has chosen, or the next free id if `chosen` is 0. */
   #idFor(chosen: bigint): bigint {
     if (chosen !== 0n) return chosen;
     while (this.#watches.has(this.#nextId)) this.#nextId++;
@@ -246,8 +252,8 @@ export class WatchStream implements StreamListener {
 
   /**
    * Answers a progress request, but only if all watches have received all events, as in etcd.
-   * Watches known to be caught up are not checked again, because a few kilobytes of requests on a
-   * stream with many watches would otherwise block the member for seconds.
+   * Watches known to be caught up are not checked again, because otherwise a few kilobytes of
+   * progress requests could block the member for seconds if the stream has many watches.
    */
   #reportProgress(): void {
     if (this.sender.isBusy || this.#activeCount === 0) return;
@@ -304,7 +310,10 @@ export class WatchStream implements StreamListener {
   }
 }
 
-/** The text of a gRPC error in Go. Clients search for it in the cancel reason of a watch. */
+/**
+ * Formats a status the way Go formats a gRPC error. Clients search for this text in the cancel
+ * reason of a watch.
+ */
 function goText({ code, message }: CallStatus): string {
   return `rpc error: code = ${CODE_NAMES[code] ?? 'Unknown'} desc = ${message}`;
 }

@@ -4,13 +4,14 @@ import { joinInSteps } from '../../kv/wire/responses.js';
 import { Condition } from '../../lib/condition.js';
 import { Fifo } from '../../lib/fifo.js';
 
-/** A response that waits to be joined and sent. */
+/** A watch response whose parts are waiting to be joined and sent. */
 export interface WholeResponse {
   readonly parts: readonly Buffer[];
   readonly isCancelled: () => boolean;
   /**
-   * Resolves to true when the budget has room for the response, or when it is cancelled. Resolves
-   * to false if the response must wait for its own client, in which case it is added again later.
+   * Resolves to true once there is room to send the response, or once the response is cancelled.
+   * Resolves to false if the client has not read its earlier responses yet. In that case the
+   * response leaves the queue, and its sender adds it again later.
    */
   readonly untilRoom: () => Promise<boolean>;
   /** Sends the joined parts. */

@@ -3,9 +3,11 @@ import crc32c from 'crc-32/crc32c.js';
 import { SnapshotStreamError } from '../../storage/errors.js';
 
 /*
- * The file format of bbolt, the database of etcd. A file consists of pages. Page 0 and 1 are meta
- * pages; the valid one with the higher transaction id is the current one. It names the root of a B+
- * tree whose values are buckets, each a B+ tree of its own. Numbers are little-endian.
+ * The file format of bbolt, the database of etcd. A file consists of pages. Pages 0 and 1 are meta
+ * pages, and the valid one with the higher transaction id is current. It points to the root of a B+
+ * tree whose values are buckets. Each bucket is a B+ tree of its own. Numbers are little-endian.
+ * The table gives the offset and size in bytes of each field of a page, a branch element, a leaf
+ * element and a bucket value.
  *
  *   page     0   8  id
  *            8   2  kind: 1 branch, 2 leaf, 4 meta, 16 free list
@@ -14,12 +16,12 @@ import { SnapshotStreamError } from '../../storage/errors.js';
  *           16      elements, then their keys and values
  *   branch   0   4  position of the key, from the start of the element
  *            4   4  length of the key
- *            8   8  page with the keys from this one on
- *   leaf     0   4  1: the value is a bucket
+ *            8   8  id of the child page, whose keys start at this key
+ *   leaf     0   4  flags: 1 if the value is a bucket
  *            4   4  position of the key, from the start of the element; the value follows the key
  *            8   4  length of the key
  *           12   4  length of the value
- *   bucket   0   8  root page, or 0: the root page is in this value, from byte 16 on
+ *   bucket   0   8  id of the root page, or 0 if that page is stored inline, starting at byte 16
  *            8   8  sequence
  */
 const PAGE_HEAD_BYTES = 16;
@@ -30,9 +32,9 @@ const ELEMENT_BYTES = 16;
 const BUCKET_HEAD_BYTES = 16;
 
 /*
- * In a meta page, after its head: magic (4), version (4), page size (4), flags (4), root bucket
- * (16), free list (8), number of pages (8), transaction id (8), FNV-1a hash of everything before
- * (8).
+ * In a meta page, these fields follow the page header (sizes in bytes): magic (4), version (4),
+ * page size (4), flags (4), root bucket (16), free list (8), number of pages (8), transaction id
+ * (8), FNV-1a hash of the preceding fields (8).
  */
 const MAGIC = 0xed0cdaed;
 const VERSION = 2;
@@ -44,12 +46,13 @@ const MAX_PAGE_BYTES = 65536;
 const GZIP_START = Buffer.from([0x1f, 0x8b]);
 
 /**
- * Limits the recursion in a damaged file. The tree of a valid file of any size is far less deep.
+ * Limits the recursion when a damaged file is read. Even in the largest valid file, the tree is
+ * much shallower than this.
  */
 const MAX_DEPTH = 64;
 /**
- * The maximum size of a page together with its overflow pages. It is far more than the largest
- * value needs.
+ * The maximum size of a page together with its overflow pages. This limit is far above the space
+ * that the largest stored value needs.
  */
 const MAX_NODE_BYTES = 500 * 1024 * 1024;
 
@@ -60,7 +63,7 @@ interface Page {
   readonly bytes: Buffer;
 }
 
-/** Reads a page, during one walk through the file. */
+/** Reads a page by its id. Each walk through the file has its own reader (see `#walk`). */
 type PageReader = (id: number) => Page;
 
 interface ByteSource {
@@ -135,7 +138,7 @@ export class BboltFile {
     return readPairs(page).at(-1);
   }
 
-  /** The hash of the content that `etcdutl snapshot status` prints. */
+  /** Hashes the file's content. The result is the hash that `etcdutl snapshot status` prints. */
   hash(): number {
     const read = this.#walk();
     let crc = 0;
@@ -293,7 +296,7 @@ function isLeaf({ id, bytes }: Page): boolean {
   return kind === LEAF;
 }
 
-/** The start of each element. */
+/** Yields the byte offset of each element in the page. */
 function* elementOffsets({ id, bytes }: Page): Iterable<number> {
   const end = PAGE_HEAD_BYTES + bytes.readUInt16LE(10) * ELEMENT_BYTES;
   if (end > bytes.length) throw damaged(`page ${id} has more elements than fit into it`);
@@ -337,7 +340,7 @@ function damaged(found: string): SnapshotStreamError {
 
 /**
  * A bucket to write. Its `max*` fields determine the size of the file, so they should be close to
- * the actual values.
+ * the bucket's actual counts and sizes.
  */
 export interface Bucket {
   readonly maxPairs: number;
@@ -361,9 +364,10 @@ const MIN_LEAF_BYTES = 128 * 1024;
 const MAX_LEAVES = 60_000;
 
 /**
- * Writes a bbolt file sequentially, and reads each pair once. The meta pages come first and must
- * point to the root, so the root is placed after the maximum number of pages that the buckets can
- * need. Any unused pages before the root are free pages.
+ * Yields a bbolt file from start to end, reading each pair only once. The meta pages come first and
+ * must point to the root, so the root's position must be known in advance. The function therefore
+ * reserves as many pages as the buckets could need, and places the root after them. Any unused
+ * pages before the root are free pages.
  */
 export async function* bboltChunks(
   buckets: Readonly<Record<string, Bucket>>,
@@ -383,7 +387,7 @@ export async function* bboltChunks(
     };
     for await (const pairs of splitIntoLeaves(buckets[name]!)) {
       yield append('leaf', pairs);
-      // The bytes are copied, because views would keep their pages in memory.
+      // Copy the bytes, because a view into a page would keep the whole page in memory.
       if (pairs[0]) {
         children.push([Buffer.copyBytesFrom(pairs[0][0]), Buffer.copyBytesFrom(head, 0, 8)]);
       }
@@ -417,8 +421,8 @@ function planLayout({ maxPairs, maxBytes, maxKeyBytes }: Bucket) {
 }
 
 /**
- * Groups the pairs of a bucket into leaves. All leaves but the last have at least `leafBytes`. An
- * empty bucket has one empty leaf.
+ * Groups the pairs of a bucket into leaves. Every leaf except the last is at least `leafBytes`
+ * bytes long. An empty bucket has one empty leaf.
  */
 async function* splitIntoLeaves(bucket: Bucket): AsyncIterable<Pair[]> {
   const { leafBytes } = planLayout(bucket);
@@ -476,7 +480,7 @@ function encodePage(
   return page;
 }
 
-/** @param root the last page of the file */
+/** @param root the id of the root page, which is the last page of the file */
 function encodeMeta(id: number, root: number): Buffer {
   const page = emptyPage(id, META, PAGE_BYTES);
   const meta = page.subarray(PAGE_HEAD_BYTES);

@@ -7,9 +7,9 @@ import { SnapshotStreamError } from '../../storage/errors.js';
 import type { Pair } from './bbolt.js';
 
 /*
- * The bucket `key` of a backup, which has one record for each change. The key of a record is its
- * revision: main (8 bytes), `_`, sub (8 bytes), and `t` for a deletion. Its value is an
- * mvccpb.KeyValue, which for a deletion has only the key.
+ * In a backup, the bucket named `key` has one record for each change. The record's key is the
+ * revision of the change: main (8 bytes), `_`, sub (8 bytes), and a final `t` if the change is a
+ * deletion. The record's value is an mvccpb.KeyValue. For a deletion, only its `key` field is set.
  */
 const REVISION_BYTES = 17;
 export const MAX_REVISION_BYTES = REVISION_BYTES + 1;
@@ -17,7 +17,7 @@ const SEPARATOR = 0x5f;
 const SUB_AT = 9;
 const DELETION = 0x74;
 
-/** The highest revision after `--bump-revision`. */
+/** The highest revision that `--bump-revision` may produce. */
 export const MAX_BUMPED_REVISION = 2 ** 52;
 /**
  * The highest revision that a backup may have. It is far above MAX_BUMPED_REVISION, so that later
@@ -30,7 +30,7 @@ export interface Change extends Revision {
   readonly kv: StoredKeyValue;
 }
 
-/** A key of the bucket `key`. */
+/** Encodes a revision as the key of a record in the bucket named `key`. */
 export function revisionKey(main: number, sub = 0, isDeletion = false): Buffer {
   const key = Buffer.allocUnsafe(isDeletion ? MAX_REVISION_BYTES : REVISION_BYTES);
   key.writeUInt32BE(Math.floor(main / 2 ** 32), 0);
@@ -51,7 +51,7 @@ export function parseRevisionKey(key: Buffer) {
   return { main, sub, isDeletion };
 }
 
-/** Decodes and checks a page of the bucket. */
+/** Decodes and checks the records in one page of the bucket named `key`. */
 export function decodeChanges(page: readonly Pair[]): Change[] {
   // `etcdutl snapshot restore --bump-revision` writes an empty record to increase the revision.
   const records = page.filter(([, value]) => value.length > 0);

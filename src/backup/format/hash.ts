@@ -8,7 +8,7 @@ import { SnapshotStreamError } from '../../storage/errors.js';
 const BLOCK_BYTES = 512;
 const HASH_BYTES = 32;
 
-/** Appends the SHA-256 to a database. */
+/** Yields the chunks of a database, followed by the database's SHA-256. */
 export async function* withHash(chunks: AsyncIterable<Buffer>): AsyncIterable<Buffer> {
   const hash = createHash('sha256');
   for await (const chunk of chunks) {
@@ -21,7 +21,7 @@ export async function* withHash(chunks: AsyncIterable<Buffer>): AsyncIterable<Bu
 /**
  * Verifies the SHA-256 at the end of a backup.
  *
- * @throws SnapshotStreamError, or the error of `chunks`
+ * @throws SnapshotStreamError, or any error that is thrown while `chunks` is read
  */
 export async function checkHash(chunks: AsyncIterable<Buffer>): Promise<void> {
   const hash = createHash('sha256');

@@ -42,8 +42,8 @@ import {
 import { checkHash } from './hash.js';
 
 /*
- * Reads backups; writer.ts writes them. A backup is a bbolt database with the buckets of etcd 3.4
- * to 3.7:
+ * This file reads backups, and writer.ts writes them. A backup is a bbolt database with the buckets
+ * that etcd 3.4 to 3.7 use. The table lists each bucket with its keys and values:
  *
  *   key        a revision (see changes.ts)                 mvccpb.KeyValue
  *   lease      id (8 bytes)                                leasepb.Lease
@@ -76,16 +76,16 @@ export const FIRST_ENTRY = { index: 1, term: 1 };
  */
 const BATCH_BYTES = 1024 * 1024;
 
-/** The approximate bytes that the store needs for a key in addition to its name and value. */
+/** Roughly how many bytes the store needs per key, in addition to the key's name and value. */
 const RECORD_BYTES = 40;
 
 export interface BackupReading {
-  /** Accepts a file without the SHA-256 at its end, or with a wrong one. */
+  /** If true, a file is accepted even if the SHA-256 at its end is missing or wrong. */
   readonly skipHashCheck?: boolean;
 }
 
 /**
- * Verifies the SHA-256 of a backup, and keeps it open while `use` runs.
+ * Opens a backup, verifies its SHA-256, and keeps the backup open while `use` runs.
  *
  * @throws SnapshotStreamError, NewerFormatError, or an error of the file system
  */
@@ -120,8 +120,8 @@ export function verifyBackup(path: string): Promise<number> {
 }
 
 /**
- * Verifies all records of a backup, and returns what `etcdutl snapshot status` prints. Needs memory
- * for the names of all keys.
+ * Verifies all records of a backup, and returns what `etcdutl snapshot status` prints. The names of
+ * all keys are held in memory during the check.
  */
 export function inspectBackup(path: string, reading: BackupReading = {}) {
   return withBackup(path, reading, (backup) => backup.status());
@@ -158,8 +158,8 @@ export class EtcdBackup {
   readonly #orphans = new StringMap<Revision>();
 
   /**
-   * @param leaseMask if it is not 0, each lease is restored under a new id. Otherwise a client that
-   *   still renews the old id would keep alive restored keys that it does not know about
+   * @param leaseMask if it is not 0, each lease is restored under a new id. If the ids stayed the
+   *   same, a client that still renews its old lease would unknowingly keep restored keys alive
    */
   constructor(
     private readonly file: BboltFile,
@@ -190,7 +190,8 @@ export class EtcdBackup {
   }
 
   /**
-   * The origin that is recorded in the backup. Backups from etcd and from release 0.2.0 have none.
+   * Returns the record of which cluster and timeline the backup came from. Backups from etcd and
+   * from release 0.2.0 have no such record.
    */
   origin(): BackupOrigin | undefined {
     const record = this.#value('meta', ORIGIN_KEY);
@@ -213,8 +214,9 @@ export class EtcdBackup {
   }
 
   /**
-   * Counts the content of the backup, and estimates the memory that it needs. Call it before a
-   * restore, because a member would crash if the content does not fit into its heap.
+   * Counts the keys and users in the backup, and estimates the memory that its content needs. Call
+   * this method before a restore, because a member would crash if the content does not fit into its
+   * heap.
    *
    * @param maxMemoryBytes counting stops once the estimate exceeds this limit, because the counting
    *   itself also keeps the keys in memory
@@ -267,8 +269,8 @@ export class EtcdBackup {
   }
 
   /**
-   * The state record of a store that contains everything from writes(). Call it after writes() is
-   * complete.
+   * Returns the state record for a store that has been filled with the output of `writes()`. Call
+   * this method only after `writes()` has finished.
    */
   state(): StateRecord {
     return {
@@ -349,9 +351,9 @@ export class EtcdBackup {
   }
 
   /**
-   * Rewrites the remaining keys whose lease is missing, this time without a lease. etcd also keeps
-   * such keys, and logs an error. A raftkv member would refuse to start if they still referred to
-   * the lease.
+   * If a key still refers to a missing lease after all changes have been read, writes that key
+   * again without a lease. etcd also keeps such keys, and logs an error. A raftkv member would
+   * refuse to start if a key referred to a missing lease.
    */
   *#withoutLease(): Iterable<KvWrite[]> {
     if (this.#orphans.size === 0) return;
@@ -362,7 +364,8 @@ export class EtcdBackup {
     for (const page of this.file.pages('key')) {
       const changes = decodeChanges(page);
       if (!changes.some(isOrphan)) continue;
-      // A chunk cannot be overwritten, so the chunks of this page are removed first.
+      // A stored chunk of changes cannot be overwritten, so first remove the chunks that were
+      // written for this page.
       yield toChunks(changes, this.leaseMask).map((write) => ({ ...write, value: null }));
       yield toChunks(
         changes.map((one) =>
@@ -414,8 +417,8 @@ export class EtcdBackup {
 }
 
 /**
- * Decodes a name and rejects invalid UTF-8. Decoding would replace invalid bytes, so two different
- * names could become the same.
+ * Decodes a name and rejects invalid UTF-8. Without this check, invalid bytes would turn into
+ * replacement characters, and two different names could become the same.
  */
 function decodeName(kind: 'user' | 'role', name: Buffer): string {
   if (!Buffer.from(name.toString()).equals(name)) {

@@ -30,7 +30,7 @@ import { type Census, EtcdBackup, inBatches } from './reader.js';
  * of the uploaded backup. An invalid backup replaces nothing. Call it before the state machine is
  * opened.
  *
- * The upload is kept until the last write, so after a crash the next call starts over.
+ * Only the final write removes the uploaded backup, so after a crash the next call can start over.
  *
  * @returns fields for the log message, or null if nothing was replaced
  */
@@ -83,7 +83,7 @@ export async function completeRestore(store: KvStore, logger: Logger): Promise<o
 }
 
 /**
- * Counts the content of a complete upload in steps. See `EtcdBackup.census`.
+ * Runs `EtcdBackup.censusInSteps` on a backup that has been uploaded completely.
  * @throws KvError KV_RESTORE_REFUSED
  */
 export function* censusOfUpload(
@@ -100,8 +100,8 @@ export function* censusOfUpload(
 }
 
 /**
- * Explains why a backup does not fit into one of the members that reported their status. Returns
- * null if it fits into all of them.
+ * Returns a message if a member has too little quota, memory or disk space for a backup, and null
+ * otherwise. Members that did not report their status are skipped.
  * @param sizeText formats a number of bytes
  */
 export function describeShortage(
@@ -131,10 +131,10 @@ function isInvalid(thrown: unknown): thrown is Error {
 }
 
 /**
- * Returns the writes that give the store the users and roles of the backup. A restore must neither
- * leave the store unprotected nor lock out its administrators. If authentication is enabled, it
- * therefore stays enabled, and the current users with the role root are kept. The auth revision
- * increases, so that existing signed tokens become outdated.
+ * Returns the writes that replace the store's users and roles with those of the backup. A restore
+ * must neither leave the store unprotected nor lock out its administrators. If authentication is
+ * enabled, it therefore stays enabled, and the current users with the role root are kept. The auth
+ * revision increases, so that existing signed tokens become outdated.
  */
 async function mergedAuth(store: KvStore, restored: readonly KvWrite[]): Promise<KvWrite[]> {
   const present = new AuthStore(await loadTable(store, 'auth', decodeAuthRecord));

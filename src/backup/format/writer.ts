@@ -15,8 +15,8 @@ import { ORIGIN_KEY } from './reader.js';
 export { readDatabaseSize } from './bbolt.js';
 
 /**
- * The data that a member had applied when the backup was opened, as the content of a backup file
- * (see reader.ts for the format).
+ * Provides the content of a backup file, chunk by chunk (see reader.ts for the format). The file
+ * contains the data that the member had applied when the backup was opened.
  */
 export interface Backup {
   readonly revision: number;
@@ -28,8 +28,7 @@ export interface Backup {
    */
   nextChunk(): Promise<Buffer | null>;
   /**
-   * Must always be called. Until then, the disk space of data that were deleted after the backup
-   * was opened is not freed.
+   * Must always be called. While the backup is open, deleting data does not free their disk space.
    */
   close(): Promise<void>;
 }
@@ -37,16 +36,16 @@ export interface Backup {
 /** A point-in-time view of the key space. */
 type View = Pick<KvStore, 'scan'>;
 
-/** A lease has a key of 8 bytes, and three numbers of up to 11 bytes each. */
+/** A lease's record has an 8-byte key, and a value with three numbers of up to 11 bytes each. */
 const LEASE_KEY_BYTES = 8;
 const MAX_LEASE_BYTES = 41;
 
 /**
- * The content of a backup file, in the format that reader.ts describes. The file has no
+ * Yields the content of a backup file, in the format that reader.ts describes. The file has no
  * `storageVersion`, because etcd rejects versions above its own, and nothing in the file needs a
  * recent version.
  *
- * @param recordBytes KvStateMachine.bytes at the moment of the view
+ * @param recordBytes the value of `KvStateMachine.bytes` when `view` was created
  * @throws DamageError
  */
 export async function* backupChunks(
@@ -102,7 +101,9 @@ function* leasePairs(leases: readonly LeaseRecord[]): Iterable<Pair> {
   for (const lease of leases) yield [encodeLeaseKey(lease.id), BackupLease.encode(lease)];
 }
 
-/** Users and roles are stored with the field numbers of etcd. */
+/**
+ * raftkv encodes users and roles with etcd's protobuf field numbers, so they need no conversion.
+ */
 function authBuckets(records: readonly AuthRecord[]): Record<string, Bucket> {
   const settings: Pair[] = [];
   const users: Pair[] = [];

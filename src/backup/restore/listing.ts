@@ -3,20 +3,20 @@ import { newestOfEach, parseBackupName, scheduledAmong } from '../names.js';
 import { newestAmong } from './offers.js';
 
 /**
- * A restore offer (see offers.ts) lists at most this many files with non-standard names, which do
- * not show how new the data are.
+ * A restore offer (see offers.ts) lists at most this many files with non-standard names. Such a
+ * name does not show how new the file's data are.
  */
 const MAX_FILES = 10;
 
 /** What a member has found in one backup location. */
 export interface Listing {
-  /** The paths or URLs of its backups. */
+  /** The paths or URLs of the backups that were found. */
   readonly locations: readonly string[];
   /** The backups in `locations` that could not be restored. */
   readonly damaged: readonly string[];
   /** The files that a later backup or a restore has superseded. See `candidatesAmong`. */
   readonly superseded: readonly string[];
-  /** Whether the location is a single file. */
+  /** Whether the operator named a single file as the location, rather than a folder. */
   readonly isNamed: boolean;
   /**
    * The error that explains why the location has no backup. An empty string if the location exists
@@ -40,8 +40,8 @@ export const NOTHING: Listing = {
  * Builds the offer that a member sends to the other members. `--restore-from` takes precedence,
  * unless it is an empty folder.
  *
- * Invariant: the offer has neither a backup nor a problem only if both locations are empty. Only
- * then may the cluster start without data.
+ * Invariant: unless both locations are empty, the offer contains a backup or reports a problem. The
+ * cluster may start without data only if both locations are empty.
  */
 export function buildOffer(backupDir: Listing, restoreFrom: Listing = NOTHING): RestoreOffer {
   const isChosen = restoreFrom.locations.length > 0 || restoreFrom.problem !== '';
@@ -69,7 +69,7 @@ export function buildOffer(backupDir: Listing, restoreFrom: Listing = NOTHING): 
   return { ...offer, backup, problem: backupDir.problem };
 }
 
-/** Omits the backups that cannot affect which one is chosen. */
+/** Shortens a list of backups by omitting those that cannot affect which backup is restored. */
 function summarize(locations: readonly string[]): string[] {
   const scheduled = scheduledAmong(locations.map((name) => ({ name })));
   const newest = newestOfEach(scheduled, ({ timelineId, after }) => [timelineId, after].join());

@@ -25,21 +25,22 @@ export { inspectBackup, verifyBackup } from '../format/reader.js';
 export interface Restore extends BackupReading, Pick<RestoreOptions, 'onProgress'> {
   readonly backup: string;
   readonly dataDir: string;
-  /** `--wal-dir` of the new member. Default: in `dataDir`. */
+  /** The new member's `--wal-dir`. By default, the log is stored in `dataDir`. */
   readonly walDir?: string | null;
-  /** The member to create. One of `members`. */
+  /** The name of the member to create, which must be listed in `members`. */
   readonly name: string;
   readonly members: readonly InitialMember[];
   readonly clusterToken: string;
   /**
-   * How much to increase the latest revision. Marks all earlier revisions as compacted. Default: 0.
+   * How much to add to the backup's revision. If this is above 0, all earlier revisions are marked
+   * as compacted. The default is 0.
    */
   readonly bumpRevision?: number;
 }
 
 /**
- * A directory that contains only these names counts as empty. They come from a new file system, or
- * from a restore that wrote nothing.
+ * A directory that contains only these names counts as empty. Such entries exist on a newly created
+ * file system, or are left behind by a restore that wrote no data.
  */
 const IGNORED_NAMES = ['lost+found', LOCK_NAME, MEMBER_FILE + PARTIAL];
 
@@ -47,9 +48,10 @@ const IGNORED_NAMES = ['lost+found', LOCK_NAME, MEMBER_FILE + PARTIAL];
  * Creates a new member from a backup, and returns its revision. The directories must be missing,
  * empty, or left over from an incomplete restore.
  *
- * A directory can be a mount point, so it is filled in place. Until the restore is complete, a
- * marker in the file `member.meta` prevents the member from starting. After an error, everything
- * that was written is removed.
+ * The files are written directly into the directories, because a directory may be a mount point,
+ * which cannot be replaced by a rename. Until the restore is complete, a marker in the file
+ * `member.meta` prevents the member from starting. After an error, everything that was written is
+ * removed.
  */
 export async function restoreBackup(restore: Restore): Promise<number> {
   const { dataDir, walDir = null, bumpRevision = 0, onProgress } = restore;
@@ -92,7 +94,7 @@ export async function restoreBackup(restore: Restore): Promise<number> {
   }
 }
 
-/** @param paths the directories of the member. One may be inside the other */
+/** @param paths the member's data and log directories. One may be inside the other */
 async function requireEmpty(path: string, paths: readonly string[]): Promise<void> {
   const inner = paths.map((other) => relative(path, other).split(sep)[0]);
   const names = await readdir(path);
@@ -103,7 +105,7 @@ async function requireEmpty(path: string, paths: readonly string[]): Promise<voi
   );
 }
 
-/** Restores the backup while the directories are locked. Empties them if the restore fails. */
+/** Locks the directories and restores the backup into them. Empties them if the restore fails. */
 async function fillOrEmpty(
   dataDir: string,
   walDir: string | null,
@@ -113,8 +115,8 @@ async function fillOrEmpty(
   const directory = await openDataDirectory(dataDir, { logDir: walDir });
   const { disk } = directory;
   try {
-    // This check must be outside the next block, whose cleanup would remove the data of another
-    // member.
+    // This check must stay outside the `try` block below. If it failed in there, the cleanup would
+    // remove the data of another member.
     await assertNoData(disk);
     try {
       await restoreMember(disk, backup, options);

@@ -17,9 +17,10 @@ export interface ClusterMember {
 
 export interface RestoreOptions extends ClusterMember {
   /**
-   * Added to the revision of the backup. If it is above 0, all history counts as compacted. A
-   * client that has seen revisions newer than the backup then gets an error, instead of different
-   * changes with the same revision numbers. See `raftkv snapshot restore --bump-revision`.
+   * The number to add to the backup's revision. If this number is above 0, all history counts as
+   * compacted. A client that has seen revisions newer than the backup then gets an error, instead
+   * of different changes with the same revision numbers. See
+   * `raftkv snapshot restore --bump-revision`.
    */
   readonly bumpRevision: number;
   /** See TimelineRecord. */
@@ -27,8 +28,8 @@ export interface RestoreOptions extends ClusterMember {
   /** If set, the restored cluster starts with the alarm RESTORED. */
   readonly automaticRestore?: StateRecord['automaticRestore'];
   /**
-   * If true, a member refuses to start in the directory after a crash during the restore. Otherwise
-   * the directory counts as empty after such a crash.
+   * Determines what happens after a crash during the restore. If true, a member refuses to start in
+   * the directory. Otherwise the directory counts as empty.
    */
   readonly isManual?: boolean;
   /** Called periodically with the bytes written so far. If it throws, the restore fails. */
@@ -76,7 +77,8 @@ async function fill(
     return { table: 'member', key: encodeMemberKey(member.id), value: encodeMemberRecord(member) };
   });
   const revision = backup.state().revision + bumpRevision;
-  // The origin is the same for all members that are restored from the same data.
+  // `origin` identifies the restored data, so all members that restore the same data get the same
+  // value.
   const origin = BigInt.asUintN(64, (BigInt(revision) << 32n) | BigInt(checksum));
   const cause = { kind: 'restore', origin, from: restoredFrom } as const;
   const state = beginTimeline(backup.state(), revision, cause);

@@ -5,19 +5,21 @@ import type { ClusterMember } from './new-member.js';
 
 /*
  * Members without data may see different backups, or none, so each member sends the others an
- * offer, which lists the backups that it could restore. Only one member that has the chosen backup
- * restores it, and the others receive the data from that member (docs/design/backups.md).
+ * offer, which lists the backups that it could restore. The chosen backup is restored by just one
+ * of the members that have it, and the others receive the data from that member
+ * (docs/design/backups.md).
  */
 
 /**
- * The maximum number of backups that are listed in the message that asks the operator to choose.
+ * When the operator is asked to choose a backup, the message lists at most this many.
  */
 const MAX_LISTED = 10;
 /** The rank of an offer whose `--restore-from` is a file. */
 const NAMED = 2;
 
 /**
- * Finds and restores the backups in `--backup-dir` and `--restore-from`, for a member without data.
+ * Lets a member without data find the backups in `--backup-dir` and `--restore-from`, and restore
+ * one of them.
  */
 export interface Restorer {
   readonly offer: RestoreOffer;
@@ -28,8 +30,8 @@ export interface Restorer {
   refresh(): Promise<void>;
   /**
    * Creates the member's data from an offered backup. Resolves to false if the backup cannot be
-   * read, in which case `offer` has changed. Until this resolves to true, the member is treated as
-   * having no data.
+   * read, in which case `offer` has changed. Until a call has resolved to true, the member is
+   * treated as having no data.
    */
   restore(cluster: ClusterMember, choice: Choice): Promise<boolean>;
 }
@@ -47,7 +49,10 @@ export interface Choice {
    * operator chose a different one.
    */
   readonly passedOver: readonly string[];
-  /** The errors of locations that could not be read, and that may also have newer backups. */
+  /**
+   * An error message for each location that could not be read. These locations may also have newer
+   * backups.
+   */
   readonly unread: readonly string[];
 }
 
@@ -68,8 +73,8 @@ export function chooseBeginning(candidates: readonly Candidate[]): Beginning {
   const offers = all.filter((offer) => rank(offer) === highestRank);
   const offered = offers.flatMap(({ locations }) => locations);
   const newest = highestRank === NAMED ? eachNameOnce(offered) : newestAmong(offered);
-  // If a location cannot be read, wait until it can, because it may have a newer backup. A missing
-  // path has no backups, so it is an obstacle only if no backup was found elsewhere.
+  // Wait for an unreadable location to become readable, because it may have a newer backup. A
+  // missing path has no backups, so it is an obstacle only if no backup was found elsewhere.
   const obstacles = offers.filter(
     ({ problem, isUnknown }) => problem && (isUnknown || newest.length === 0),
   );
@@ -120,8 +125,8 @@ function eachNameOnce(locations: readonly string[]): string[] {
 }
 
 /**
- * Returns the timelines that precede the cluster's new timeline after this restore, the parent
- * timeline first.
+ * A restore begins a new timeline. Returns the timelines that precede the new one, starting with
+ * its parent.
  */
 export function restoredFrom(location: string, passedOver: readonly string[] = []): bigint[] {
   const names = [location, ...passedOver].flatMap((one) => parseBackupName(one) ?? []);

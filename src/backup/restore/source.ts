@@ -21,8 +21,8 @@ import { type ClusterMember, restoreMember } from './new-member.js';
 import { type Choice, restoredFrom, type Restorer } from './offers.js';
 
 /**
- * The file in the data directory that holds the local copy of a backup that is encrypted or stored
- * in a bucket.
+ * If a backup is encrypted or stored in a bucket, it is first copied to this file in the data
+ * directory.
  */
 const DOWNLOAD = `restore.db${PARTIAL}`;
 /** The backups are listed again after this time. */
@@ -45,12 +45,15 @@ export interface RestoreSourceParts {
   readonly signal: AbortSignal;
 }
 
-/** Removes the local copy of a backup, including one that a killed process left behind. */
+/** Removes the local copy of a backup. The copy may also be a leftover from a killed process. */
 export function removeDownload(dataDir: string): Promise<void> {
   return rm(join(dataDir, DOWNLOAD), { force: true });
 }
 
-/** The backups in `--backup-dir`, and the file, folder or bucket of `--restore-from`. */
+/**
+ * Finds and restores backups. It looks in `--backup-dir`, and in the file, folder or bucket that
+ * `--restore-from` names.
+ */
 export class RestoreSource implements Restorer {
   offer;
   #found: Found[] = [];

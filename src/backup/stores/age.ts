@@ -7,8 +7,9 @@ import { SnapshotStreamError } from '../../storage/errors.js';
 /* Encrypts backups in the format of age (https://age-encryption.org/v1). */
 
 /**
- * Reads `--backup-key-file`, which has the format of `age-keygen`. The first key encrypts, and any
- * key can decrypt. Error messages never show the content of the file.
+ * Reads `--backup-key-file`, which has the format that `age-keygen` writes. The first key in the
+ * file is used to encrypt, and all keys are tried to decrypt. Error messages never show the content
+ * of the file.
  *
  * @throws ConfigError
  */
@@ -33,13 +34,15 @@ export async function readBackupKeys(path: string) {
     },
     /**
      * @param location the location of the backup, for error messages
-     * @throws ConfigError if no key fits, SnapshotStreamError, or the error of `chunks`
+     * @throws ConfigError if none of the keys can decrypt the backup
+     * @throws SnapshotStreamError if the backup is damaged
+     * @throws any error that reading `chunks` throws
      */
     async *decrypt(chunks: AsyncIterable<Buffer>, location: string) {
       /**
-       * Collects the errors that have another cause than a damaged backup. They must be remembered
-       * here, because the age library has no error classes that would distinguish its own errors
-       * from these.
+       * Collects the errors that do not mean that the backup is damaged: a missing key, or a
+       * failure to read `chunks`. The age library has no error classes, so the `catch` below could
+       * not otherwise tell these errors from the library's own.
        */
       const failures: Error[] = [];
       const fail = (error: Error): never => {

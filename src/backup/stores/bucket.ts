@@ -17,14 +17,17 @@ import {
 /** The backoff before each retry of a request. S3 expects clients to retry after a 5xx status. */
 const RETRY_BACKOFFS_MS = [200, 1_000];
 /**
- * The limit on the total size of all pages of a listing. It is enough for the highest
- * --backup-retention.
+ * The maximum size of a bucket listing, summed over all its pages. It is large enough to list as
+ * many backups as --backup-retention can keep.
  */
 const MAX_LISTING_BYTES = 64 * 1024 * 1024;
 /** Each page counts as at least this many bytes, so that the number of pages is limited too. */
 const MIN_PAGE_BYTES = 32 * 1024;
 const MAX_PROBLEM_LENGTH = 400;
-/** Listed names become parts of paths and URLs, so they must not point outside their folder. */
+/**
+ * Matches the names that are skipped in a listing. Names are used to build paths and URLs, and a
+ * name such as `..` would point outside the folder.
+ */
 const NOT_A_FILE_NAME = /[/\\]|^\.{0,2}$/;
 
 /**
@@ -61,14 +64,14 @@ type Request<Result> = (options: { abortSignal: AbortSignal }) => Promise<Result
 
 /**
  * Files in a bucket of an S3-compatible store. The S3 server verifies the SHA-256 of each request.
- * Methods throw BucketError, or the abort reason of the signal.
+ * The methods throw BucketError if a request fails, or `signal.reason` if `signal` is aborted.
  */
 export class BackupBucket implements FileStore {
   readonly isLocal = false;
   readonly #s3 = clients.get(process.env) ?? createS3Client();
 
   /**
-   * @param prefix empty, or ends with a slash
+   * @param prefix the prefix of the object keys. It must be empty or end with a slash
    * @throws ConfigError
    */
   constructor(
@@ -123,8 +126,8 @@ export class BackupBucket implements FileStore {
       await this.read({ name, sizeBytes }, verify);
       return sizeBytes;
     } catch (cause) {
-      // The object is deleted only if it is damaged. If just the download failed, it may be intact,
-      // and it may be the only backup.
+      // Delete the object only if it is damaged. After a failed download the object may still be
+      // intact, and it may be the only backup.
       if (cause instanceof SnapshotStreamError) {
         await this.#discard((options) => this.#s3.deleteObject(this.#object(name), options));
       }
@@ -170,7 +173,7 @@ export class BackupBucket implements FileStore {
     });
   }
 
-  /** @returns the size */
+  /** Uploads an object, and returns its size in bytes. */
   async #upload(name: string, parts: Parts): Promise<number> {
     const s3 = this.#s3;
     const object = this.#object(name);
@@ -205,7 +208,7 @@ export class BackupBucket implements FileStore {
 
   /**
    * Removes an upload or an object, even during shutdown. Never rejects, because the caller reports
-   * the original error.
+   * the error that made this cleanup necessary.
    */
   async #discard(request: Request<unknown>): Promise<void> {
     await this.#send('', request, AbortSignal.timeout(DISCARD_UPLOAD_MS)).catch(() => undefined);
@@ -228,8 +231,8 @@ export class BackupBucket implements FileStore {
     const abortSignal = ending.signal;
     const forget = onAbort(signal, () => ending.abort());
     try {
-      // Load the credentials first, in a wait that can be aborted, because the SDK ignores the
-      // signal while it looks for them.
+      // The SDK ignores the abort signal while it looks for credentials. So load them before the
+      // request, and stop waiting for them if the signal is aborted.
       await new Promise((resolve, reject) => {
         onAbort(abortSignal, reject);
         this.#s3.config.credentials().then(resolve, (thrown: unknown) => {

@@ -9,15 +9,21 @@ import { type FileReader, type FileStore, type ListedFile, type StoredFile } fro
 
 /** The free space that must remain on the file system after a backup. */
 const RESERVE_BYTES = 64 * 1024 * 1024;
-/** The incomplete backup of another member counts as abandoned after this time without a write. */
+/**
+ * Another member's incomplete backup file counts as abandoned if it has not been modified for this
+ * long.
+ */
 const ABANDONED_MS = 3_600_000;
 
-/** A backup would not fit. Nothing was written. */
+/** The file system has too little free space for a backup. Nothing was written. */
 class NoRoomError extends RaftkvError {
   readonly code = 'STORAGE_NO_ROOM';
 }
 
-/** Backups in a folder, which the first write creates. Methods throw errors of the file system. */
+/**
+ * Stores backups in a folder. The first write creates the folder if it does not exist. The methods
+ * pass file system errors on to the caller.
+ */
 export class BackupFolder implements FileStore {
   readonly isLocal = true;
 
@@ -40,7 +46,7 @@ export class BackupFolder implements FileStore {
   }
 
   /**
-   * Reads the file back and verifies it before giving it its final name.
+   * Writes the file under a temporary name, reads it back to verify it, and then renames it.
    * @throws NoRoomError
    */
   async write(

@@ -14,9 +14,9 @@ import type { BackupStore, FileStore, ListedFile } from './store.js';
 const AGE_MAGIC = Buffer.from('age-encryption.org/');
 
 /**
- * Opens a folder, or a prefix in a bucket, and adds encryption and verification. Access to a bucket
- * is configured by the AWS environment variables. Opening sends no request. The code for S3 and for
- * encryption is loaded only when it is used.
+ * Opens a folder, or a prefix in a bucket, as a store that encrypts and verifies backups. Access to
+ * a bucket is configured by the AWS environment variables. Opening sends no request. The code for
+ * S3 and for encryption is loaded only when it is used.
  *
  * @param location a path, or an `s3://` URL that ends with a slash
  * @param keyFile the file with the keys that encrypt and decrypt. If null, backups are unencrypted
@@ -75,8 +75,8 @@ export async function openBackupStore(
 }
 
 /**
- * Divides a location into the folder or prefix, and the name of a file in it. The name is null if
- * the location ends with a slash, is a whole bucket, or is a folder.
+ * Splits a location into two parts: the folder (or bucket prefix) and the file name. The name is
+ * null if the location ends with a slash, is a whole bucket, or is a folder.
  *
  * @param missing whether a path that does not exist is treated as a file or as a folder
  */
@@ -113,11 +113,11 @@ async function requireTrueName(path: string, file: ListedFile, files: FileStore)
         'to use it anyway, give it a plain name such as backup.db',
     );
   }
-  // The name may list earlier timelines (`after`) that the origin recorded inside the file does not
-  // list. If the store still has backups of such a timeline, reject the file, because a false name
-  // would make a restore pass over those backups. The name may well be genuine, because
-  // `timelinesBefore` also lists timelines that ran at the same time. But in that case a restore
-  // waits for an operator anyway, so the rejection does no harm.
+  // Both the file's name and its content list the timelines that this backup supersedes (`after`).
+  // If a timeline appears only in the name, and the store still has backups of that timeline,
+  // reject the file: a false name would make a restore skip those backups. Such a name can also be
+  // genuine, because `timelinesBefore` adds timelines that ran at the same time as the backup's
+  // own. But in that case a restore waits for an operator anyway, so the rejection does no harm.
   const unproven = claimed.after.filter((id) => !found.after.includes(id));
   if (file.isNamed || unproven.length === 0) return;
   const stored = scheduledAmong((await files.list()) ?? []);

@@ -32,8 +32,8 @@ export class Parts {
   }
 
   /**
-   * Waits for `upload`. If that takes long, reads a little of the next part at intervals, because a
-   * member cancels a backup that has not been read for a while.
+   * Waits for `upload`. Meanwhile, it reads a little of the next part at regular intervals, because
+   * the member that produces the backup cancels the stream if nobody reads from it for a while.
    */
   async during<T>(upload: Promise<T>): Promise<T> {
     const readMore = () =>

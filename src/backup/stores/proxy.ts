@@ -2,7 +2,7 @@ import { BlockList, isIP } from 'node:net';
 import { ConfigError } from '../../config/errors.js';
 import { isLoopback } from '../../config/urls.js';
 
-/** Returns the first of these environment variables that is not empty. */
+/** Returns the first non-empty value among the named environment variables. */
 export function readVariable(...names: string[]): string | undefined {
   return names.map((name) => process.env[name]?.trim()).find(Boolean);
 }

@@ -13,15 +13,15 @@ import { proxyFor, readVariable } from './proxy.js';
 /** A request fails if the store sends nothing for this long. */
 const SILENCE_MS = 20_000;
 /**
- * The same timeout for a request with a body. It is longer because network buffers can hold
- * megabytes that have not reached the store yet.
+ * Replaces SILENCE_MS for a request that has a body. This timeout is longer because network buffers
+ * can hold megabytes that have not reached the store yet.
  */
 const UPLOAD_SILENCE_MS = 120_000;
 /** A body is hashed and sent in slices of this size. */
 const SLICE_BYTES = 256 * 1024;
 /**
- * The size limit for a response that is not a backup. A page of a listing is about a tenth of this
- * size.
+ * The size limit for every response except the download of a backup. A page of a listing is about a
+ * tenth of this size.
  */
 const MAX_TEXT_BYTES = 4 * 1024 * 1024;
 
@@ -120,11 +120,11 @@ function readKeys() {
 }
 
 /**
- * A request to the store has failed. If the SDK throws any other error, it has failed to get
- * credentials.
+ * A request to the store has failed. Any other type of error from the SDK means that the SDK could
+ * not get credentials.
  */
 export class RequestError extends Error {
-  /** Undefined if there was no response. */
+  /** The HTTP status, or undefined if there was no response. */
   readonly status: number | undefined;
 
   constructor(request: SdkRequest, thrown: unknown) {
@@ -150,9 +150,9 @@ function describeCause(thrown: unknown): string {
 }
 
 /**
- * Adds the MD5 of the body, which the SDK does not send. Buckets with Object Lock require a
- * checksum, and MD5 is the only one that all stores support. The SHA-256 for the signature is also
- * computed here, because the SDK would block the member while computing it.
+ * Adds a header with the MD5 of the body, because the SDK does not send one. Buckets with Object
+ * Lock require a checksum, and MD5 is the only one that all stores support. The SHA-256 for the
+ * signature is also computed here, because the SDK would block the event loop while computing it.
  */
 async function addChecksums({ body, headers }: SdkRequest): Promise<void> {
   if (body === undefined) return;
@@ -167,9 +167,9 @@ async function addChecksums({ body, headers }: SdkRequest): Promise<void> {
 }
 
 /**
- * Sends the SDK's requests to S3 and STS. The SDK's own handler ignores the proxy variables, does
- * not limit the size of a response, and resolves host names in the thread pool, which LevelDB
- * needs.
+ * Sends the SDK's requests to S3 and STS. It replaces the SDK's own handler, which ignores the
+ * proxy variables and does not limit the size of a response. That handler also resolves host names
+ * in Node's thread pool, where slow lookups would hold up LevelDB.
  */
 async function handle(request: SdkRequest, { abortSignal }: { abortSignal?: AbortSignal } = {}) {
   const { method, headers, body, query } = request;

@@ -1,6 +1,6 @@
 import { RaftkvError } from '../../lib/errors.js';
 
-/** A file of a folder, or an object of a bucket. Times are milliseconds since 1970. */
+/** A file in a folder, or an object in a bucket. Times are milliseconds since 1970. */
 export interface StoredFile {
   readonly name: string;
   readonly modifiedTime: number;
@@ -10,7 +10,8 @@ export interface StoredFile {
 /** The methods that FileStore and BackupStore have in common. */
 interface Files {
   /**
-   * The path or URL of a file, or of the store itself if `name` is empty. It contains no secret.
+   * Returns the path or URL of a file, or of the store itself if `name` is empty. The result never
+   * contains a secret.
    */
   describeLocation(name: string): string;
   /**
@@ -27,7 +28,7 @@ export type FileReader = (chunks: AsyncIterable<Buffer>) => Promise<void>;
 
 /** A folder, or a prefix in a bucket. It knows nothing about the content of its files. */
 export interface FileStore extends Files {
-  /** Whether `describeLocation` returns paths. */
+  /** Whether the files are local, so that `describeLocation` returns paths rather than URLs. */
   readonly isLocal: boolean;
   /**
    * Like `BackupStore.write`.
@@ -48,7 +49,7 @@ export interface ListedFile extends Pick<StoredFile, 'name' | 'sizeBytes'> {
 }
 
 /**
- * The backups in a folder or bucket. Several members and clusters may use it at once.
+ * The backups in a folder or bucket. Several members and clusters may use the same store at once.
  *
  * Invariant: a file gets its final name only when it is complete and durable.
  */
@@ -62,19 +63,20 @@ export interface BackupStore extends Files {
    * Stores a backup, reads it back and verifies it. A failed write leaves no file behind, unless
    * the error is UnverifiedBackupError.
    *
-   * @param expectedBytes the approximate size
-   * @returns the size in the store
+   * @param expectedBytes the approximate size of the backup
+   * @returns the size of the stored file in bytes
    */
   write(name: string, chunks: AsyncIterable<Buffer>, expectedBytes: number): Promise<number>;
   /**
-   * Returns the path of a local file with the decrypted content. Only SnapshotStreamError means
-   * that the backup is damaged, or has older data than its name claims.
+   * Returns the path of a local file with the decrypted content. Throws SnapshotStreamError if the
+   * backup is damaged or has older data than its name claims. Other errors do not mean that the
+   * backup is damaged.
    *
-   * If keys are configured, it rejects a file that is not encrypted, because anyone with write
-   * access to the store could have created it. The exception is an explicitly named file that does
-   * not end with `.age`.
+   * If encryption keys are configured, an unencrypted file is rejected, because anyone with write
+   * access to the store could have created it. It is accepted only if an operator has named it
+   * explicitly and its name does not end with `.age`.
    *
-   * @param copyPath where to put a copy
+   * @param copyPath where to write the content if the file has to be downloaded or decrypted
    */
   fetch(file: ListedFile, copyPath: string): Promise<string>;
 }

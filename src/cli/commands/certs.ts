@@ -18,7 +18,10 @@ import { badArguments } from '../failure.js';
 import { parseArgument, parsed, value } from '../flags.js';
 import { alignedLines, note, type Output, writeOut, writeResult } from '../output.js';
 
-/** Where the printed settings expect a member's certificate folder on that member's machine. */
+/**
+ * The path to which the user is told to copy a member's certificate folder, on that member's
+ * machine. The printed settings refer to this path.
+ */
 const INSTALLED_FOLDER = '/etc/raftkv/tls';
 const CLIENT_PORT = 2379;
 const PEER_PORT = 2380;
@@ -33,15 +36,18 @@ const days = parsed(
 );
 
 /**
- * Checks the name of a certificate's owner. It is used as a folder name and as the certificate's
- * common name, which has at most 64 characters (RFC 5280).
+ * Checks the name of a certificate's owner. The name is used as a folder name and as the
+ * certificate's common name, which RFC 5280 limits to 64 characters.
  */
 function checkName(name: string): string {
   if (/^\w[\w.@-]{0,63}$/.test(name) && !/^ca\.(crt|key)$/.test(name)) return name;
   throw badArguments(`expected a name of at most 64 letters, digits and . _ - @, found "${name}"`);
 }
 
-/** Parses `NAME=HOST,HOST`, or `HOST,HOST` whose first host is also the name. @throws Failure */
+/**
+ * Parses `NAME=HOST,HOST` or `HOST,HOST`. In the second form, the first host is also the name.
+ * @throws Failure
+ */
 function parseMember(text: string): CertificateOwner {
   const separator = text.indexOf('=');
   const hosts = text.slice(separator + 1).split(',');
@@ -80,8 +86,8 @@ function shellWord(text: string): string {
 }
 
 /**
- * Formats the instructions for using a certificate: a configuration file if it belongs to a member,
- * and shell commands otherwise.
+ * Formats the instructions for using a certificate. They are a configuration file for a member's
+ * certificate, and shell commands for the certificate of a client or of the Helm chart.
  */
 function formatSettings(own: Issued, all: readonly Issued[]): string {
   const { name, folder } = own;
@@ -123,11 +129,11 @@ function formatSettings(own: Issued, all: readonly Issued[]): string {
 const formatDay = (time: number | string) => new Date(time).toISOString().slice(0, 10);
 
 interface Row extends Issued {
-  /** Omitted for a member or a client. */
+  /** Set only in the row of the certificate authority, not in those of members and clients. */
   readonly kind?: 'authority';
 }
 
-/** Prints a table, and then `more`. With -w json it prints only the list. */
+/** Prints the rows as a table, followed by `more`. With -w json, prints only the rows, as JSON. */
 function printList(globals: Globals, rows: readonly Row[], more: Output = []): Promise<void> {
   const list = rows.map((row) => ({
     name: row.name,

@@ -54,7 +54,7 @@ import {
 
 const MEMBER_COLUMNS = ['ID', 'STATUS', 'NAME', 'PEER ADDRS', 'CLIENT ADDRS', 'IS LEARNER'];
 
-/** Confirms a membership change. The IDs are padded like Go's %16x. */
+/** Formats the line that confirms a membership change. The IDs are padded like Go's %16x. */
 function changeLine({ ID }: { ID: bigint }, change: string, { clusterId }: ResponseHeader): string {
   const [member, cluster] = [ID, clusterId].map((id) => formatId(id).padStart(16));
   return `Member ${member} ${change} cluster ${cluster}`;
@@ -204,7 +204,7 @@ async function selectEndpoints({ flags, globals }: ClusterCall): Promise<readonl
   return endpoints;
 }
 
-/** The titles of columns, each with the function that returns its cell. */
+/** Maps each column title to a function that computes the column's value from a response. */
 type Columns<Response> = Record<string, (response: Answer<Response>) => string | number | boolean>;
 
 /** Prints the response of each endpoint, and reports those that fail. Returns the exit code. */
@@ -246,7 +246,7 @@ function noteFailures(subject: string, failures: { endpoint: string; error: Erro
   }
 }
 
-/** The columns of the status of an endpoint, as etcdctl has them. */
+/** The columns that `endpoint status` prints. They are the same as in etcdctl. */
 const STATUS: Columns<StatusResponse> = {
   ID: ({ header }) => formatId(header.memberId),
   VERSION: ({ version }) => version,
@@ -279,8 +279,8 @@ function stopwatch(): () => string {
 
 /**
  * Checks a member with a linearizable read, as etcdctl does. A "permission denied" error counts as
- * success, because it also proves that there is a quorum. A member of a cluster with alarms is not
- * healthy.
+ * success, because it also proves that there is a quorum. If the cluster has an active alarm, the
+ * member is reported as unhealthy.
  */
 export async function checkHealth(globals: Globals, endpoint: string) {
   const took = stopwatch();
@@ -364,8 +364,8 @@ function alarmLines(alarms: readonly AlarmMember[]): string[] {
 }
 
 /**
- * Lists all alarms. The alarm types that only raftkv has are requested separately, because a
- * request for all alarms omits them.
+ * Lists all alarms. The raftkv-specific alarm types are requested separately, because the server
+ * omits them when it is asked for all alarms.
  */
 async function listAlarms(client: Client): Promise<AlarmResponse> {
   const list = (alarm: AlarmType) => client.call(MaintenanceService.Alarm, { alarm });

@@ -6,7 +6,7 @@ import { commandError, ExitCode } from '../failure.js';
 import { toggle } from '../flags.js';
 import { writeResult } from '../output.js';
 
-// Loaded lazily, because this module imports much of the server.
+// Loaded lazily, because installation.js imports much of the server.
 const installation = () => import('../installation.js');
 
 const check = defineCommand({
@@ -27,7 +27,8 @@ const check = defineCommand({
     const { identityAtStart } = await import('../../server/data-directory.js');
     const { config, warnings: optionWarnings } = await readConfig(call);
     await checkKeyFiles(config).catch((thrown: unknown) => {
-      // Other commands report a bad TLS file as a wrong argument. Here it is a result of the check.
+      // Other commands report a bad TLS file as a wrong argument. This command reports it as a
+      // failed check.
       throw thrown instanceof TlsFileError ? commandError(thrown.message) : thrown;
     });
     const ids = await identityAtStart(config);

@@ -33,7 +33,7 @@ export interface Layout extends InitialMember {
 
 /**
  * Plans the members n1, n2, and so on.
- * @param basePort 0 selects the ports that etcd's examples use
+ * @param basePort the client port of n1, or 0 to use the same ports as etcd's examples
  */
 export function planLayouts(members: number, directory: string, basePort: number): Layout[] {
   return Array.from({ length: members }, (_, position) => {
@@ -47,7 +47,7 @@ export function planLayouts(members: number, directory: string, basePort: number
   });
 }
 
-/** The arguments of `raftkv` to start the member. */
+/** Returns the command-line arguments that make `raftkv` start the member. */
 export function serverArguments(
   { name, dataDir, clientPort, peerURLs }: Layout,
   all: readonly Layout[],
@@ -84,8 +84,8 @@ async function prepare(
   // The backup is verified before any data is deleted.
   if (backup !== '') {
     await inspectBackup(backup).catch(async (thrown: unknown) => {
-      // Check whether the file is encrypted. Ignore a read error here, because `thrown` already
-      // explains it.
+      // Check whether the file is encrypted. If the file cannot be read, ignore that error, because
+      // `thrown` already describes the problem.
       const start = await readText(fs.createReadStream(backup, { end: 63 })).catch(() => '');
       if (!start.startsWith('age-encryption.org/')) throw thrown;
       throw commandError(
@@ -124,12 +124,17 @@ function startChild(layout: Layout, command: readonly string[]) {
 
 type Child = ReturnType<typeof startChild>;
 
-/** Returns how the process has ended, such as `exit code 1` or `SIGKILL`. Null while it runs. */
+/**
+ * Describes how the process ended, such as `exit code 1` or `SIGKILL`. Returns null if the process
+ * is still running.
+ */
 function describeExit({ server: { signalCode, exitCode } }: Child): string | null {
   return exitCode === null ? signalCode : `exit code ${exitCode}`;
 }
 
-/** Returns the reason why the server did not start, or the last line of its log. */
+/**
+ * Returns the startup error from the server's log. If there is none, returns the log's last line.
+ */
 function readStartError({ logFile, logStart }: Child): string | undefined {
   const log = fs.readFileSync(logFile).subarray(logStart).toString().trim();
   return /^raftkv: (.*)/m.exec(log)?.[1] ?? log.split('\n').at(-1);
@@ -137,8 +142,8 @@ function readStartError({ logFile, logStart }: Child): string | undefined {
 
 /**
  * Fetches the member's metrics, and returns a function that looks one up by name. All values are
- * NaN if the member does not respond. It uses /metrics because, unlike a gRPC call, that needs no
- * login.
+ * NaN if the member does not respond. The /metrics page is used because it needs no login, unlike a
+ * gRPC call.
  */
 async function readMetrics({ clientPort }: Layout): Promise<(name: string) => number> {
   const url = new URL(`http://127.0.0.1:${clientPort}/metrics`);
@@ -149,7 +154,7 @@ async function readMetrics({ clientPort }: Layout): Promise<(name: string) => nu
 }
 
 /**
- * Resolves when all members have a leader, or when it is interrupted.
+ * Resolves when all members have a leader, or when `interrupted` is aborted.
  *
  * @throws Failure when a member has exited
  */
@@ -175,7 +180,7 @@ async function untilReady(children: readonly Child[], interrupted: AbortSignal):
   }
 }
 
-/** Prints each change of the leader until it is interrupted. */
+/** Prints each leader change until `interrupted` is aborted. */
 async function watchLeader(
   children: readonly Child[],
   interrupted: AbortSignal,
@@ -250,7 +255,10 @@ export const dev = defineCommand({
   },
 });
 
-/** The text that is printed when the cluster is ready. @param raftkv the command to run raftkv */
+/**
+ * Returns the text that is printed when the cluster is ready.
+ * @param raftkv what the user types to run raftkv, such as `npx raftkv`
+ */
 function welcome(
   children: readonly Child[],
   leader: Child,

@@ -36,13 +36,16 @@ import { hexEscaped, note, type Output } from '../output.js';
 /** The arguments and flags of a command, or of a request in `txn`. */
 type Operation<Declared extends Flags> = Pick<Invocation<Declared>, 'args' | 'flags'>;
 
-/** Prints keys and values, a line each. */
+/** Formats keys and values for printing. Each key and each value is on its own line. */
 export function keyLines(kvs: readonly KeyValue[], { hex }: Globals, isValueOnly = false): Output {
   const line = (bytes: Buffer) => [hex ? hexEscaped(bytes) : bytes, '\n'];
   return kvs.flatMap(({ key, value }) => [...(isValueOnly ? [] : line(key)), ...line(value)]);
 }
 
-/** A flag whose value names a member of an API enum, ignoring case. It is null if not given. */
+/**
+ * Declares a flag that takes the name of a constant in an API enum, in upper or lower case. The
+ * flag's value is null if the flag is not given.
+ */
 function sortFlag<Value>(
   values: Readonly<Record<string, Value>>,
   describe: string,
@@ -84,7 +87,7 @@ export function getRequest({ args, flags }: Operation<typeof getFlags>) {
     limit: flags.limit,
     revision: flags.rev,
     serializable: !flags.consistency.isLinearizable,
-    // Ask for no sorting if ascending key order is wanted, because that is the server's default.
+    // The server returns keys in ascending order by default, so that order needs no sorting.
     sortOrder:
       sortTarget === SortTarget.KEY && sortOrder === SortOrder.ASCEND ? SortOrder.NONE : sortOrder,
     sortTarget,
@@ -120,7 +123,8 @@ const get = defineCommand({
         '--count-only needs -w json or -w fields, and --print-value-only needs -w simple',
       );
     }
-    // Read and print the range in parts, all at the same revision, so that it can have any size.
+    // Read and print the range in parts, all at the same revision, so that even a very large range
+    // can be printed.
     const isPaged =
       globals.format === 'simple' && range.sortOrder === SortOrder.NONE && !range.limit;
     let part = isPaged ? { ...range, limit: FIRST_PAGE_KEYS } : range;
@@ -156,7 +160,7 @@ export const putFlags = {
 };
 
 /**
- * @param stdin the stream to read the value from, if it is not given as an argument
+ * @param stdin the stream to read the value from, if the arguments contain no value
  * @throws Failure
  */
 export async function putRequest(
@@ -247,7 +251,8 @@ const del = request({
   async request(call) {
     const message = delRequest(call);
     if (call.args.length > 1 && !call.flags.range) {
-      // As in etcdctl, the delay lets a user who meant two separate keys interrupt the command.
+      // Wait before deleting, as etcdctl does. A user who meant to delete two separate keys, and
+      // not the range between them, then has time to interrupt the command.
       note(
         `deleting all keys from ${call.args.join(' up to, but not including, ')} in two ` +
           'seconds; --range avoids the delay',
@@ -259,7 +264,10 @@ const del = request({
   simple: (response, { globals }) => formatDel(response, globals),
 });
 
-/** @param name etcdctl calls it `compaction`, and accepts `compact` as an abbreviation */
+/**
+ * Defines the compaction command under the given name. There are two names, because etcdctl calls
+ * the command `compaction` and also accepts `compact`.
+ */
 function compaction(name: string, description: string): Command {
   return request({
     usage: `${name} <revision>`,

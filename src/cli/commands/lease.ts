@@ -13,7 +13,8 @@ import { parseDuration, parseLeaseId, toggle } from '../flags.js';
 import { alignedLines, note, plainMessage, writeLine } from '../output.js';
 
 /**
- * Merges the header and the fields of a lease into one object, as etcdctl prints them with -w json.
+ * Merges the response header and a lease's fields into one object, because that is how etcdctl
+ * prints them with -w json.
  */
 const flat = (header: ResponseHeader, fields: object) => ({
   ...plainMessage(ResponseHeader, header),

@@ -28,7 +28,7 @@ const anyAbort = (...signals: AbortSignal[]): Promise<void> =>
 
 /**
  * Runs `work` with a coordinator, and then closes the coordinator, which releases its locks.
- * Returns undefined if `interrupted` has ended the work.
+ * Returns undefined if the work was cancelled by the `interrupted` signal.
  */
 async function withCoordinator<T>(
   globals: Globals,
@@ -51,7 +51,10 @@ async function withCoordinator<T>(
   });
 }
 
-/** Prints the key of the owner of a lock, or of the leader. Returns false if stdout is closed. */
+/**
+ * Prints the key and value of a lock's owner or an election's leader. Returns false if stdout is
+ * closed.
+ */
 async function printOwner(client: ClusterClient, name: string, globals: Globals): Promise<boolean> {
   const response = await readOldest(client, candidateKeys(name), 1);
   return writeResponse(globals, KVService.Range, response, keyLines(response.kvs, globals));
@@ -110,7 +113,7 @@ export const lock = defineCommand({
           setTimeout(() => program?.kill('SIGKILL'), ttlMs * GRACE_PART).unref();
           note(`${message()}; terminating the command`);
         });
-        // Stop listening first, because releasing the lock also aborts `lost`.
+        // Remove the listener before the lock is released, because a release also aborts `lost`.
         const exitCode = await waitForExit(program).finally(stopListening);
         return lost.aborted ? ExitCode.lockLost : exitCode;
       } finally {
@@ -186,8 +189,8 @@ export const elect = defineCommand({
         }
         return;
       }
-      // Unlike the coordinator, the command does not campaign again after it has lost the
-      // leadership.
+      // `coordinator.lead` would campaign again after losing the leadership. This command must end
+      // instead, so it aborts `over`.
       const over = new AbortController();
       const lead = async ({ signal: lost }: { readonly signal: AbortSignal }) => {
         await printOwner(client, name, globals);

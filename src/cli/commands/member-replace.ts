@@ -25,7 +25,8 @@ export interface Replacement {
 /**
  * Plans the remaining steps from the current state of the cluster, so that an interrupted
  * replacement can continue. The failed member is removed first because it counts towards the quorum
- * that all other steps need. `joined` is the new member, if it has been added.
+ * that all other steps need. In the result, `joined` is the new member, if it has already been
+ * added.
  * @throws Failure when the replacement is unsafe, or the arguments do not match the cluster
  */
 export function planReplacement(
@@ -74,9 +75,9 @@ export function planReplacement(
 }
 
 /**
- * Returns the ID of the failed member, or 0 if an interrupted run has already removed it. After
- * such a run, `text` matches no member, or matches only the new member because it has the same
- * name.
+ * Returns the ID of the failed member, or 0 if an interrupted run has already removed it. In that
+ * case, `text` (the name or ID that the user gave) either matches no member, or matches only a new
+ * member that reuses the failed member's name.
  * @throws Failure
  */
 export function findFailed(
@@ -95,14 +96,18 @@ export function findFailed(
 }
 
 /**
- * Returns the state of the cluster after the responding member has applied all committed changes.
+ * Waits until the member that we ask has applied all committed changes, and then returns the state
+ * of the cluster.
  */
 async function viewCurrentCluster(globals: Globals) {
   await send(globals, ClusterService.MemberList, { linearizable: true });
   return viewCluster(globals);
 }
 
-/** Leaves out the endpoints that do not answer. Otherwise each step would wait for them. */
+/**
+ * Returns the global options without the endpoints that do not answer, because each step would
+ * otherwise wait for them. The endpoints of learners are removed too.
+ */
 async function withAnswering(globals: Globals): Promise<Globals> {
   const { answers } = await askForStatus(globals);
   const endpoints = answers.filter(({ answer }) => !answer.isLearner).map((one) => one.endpoint);
@@ -164,7 +169,7 @@ export const replaceMember = defineCommand({
         const ID = joined?.id ?? (await until('the new member was not added', add)).ID;
         if (steps.includes('start')) {
           // Use a linearizable read, because the member that answers may not have applied the
-          // addition yet.
+          // MemberAdd request yet.
           const list = async () =>
             (await client.call(ClusterService.MemberList, { linearizable: true })).members;
           const environment = joiningSettings(name, { ID, peerURLs }, await list());

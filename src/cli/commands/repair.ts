@@ -35,7 +35,7 @@ export const repair = defineCommand({
 
 /**
  * Returns the endpoint of the member with the most data. If that member does not respond, returns
- * the endpoint of a member that does.
+ * the endpoint of another member that has responded.
  */
 async function bestEndpoint(globals: Globals, login: RepairLogin): Promise<string> {
   const ask = (endpoint: string) =>

@@ -1,4 +1,4 @@
-/* `raftkv snapshot restore` into a running cluster (docs/design/backups.md). */
+/* Implements `raftkv snapshot restore` for a running cluster (docs/design/backups.md). */
 import { randomInt } from 'node:crypto';
 import { open, stat } from 'node:fs/promises';
 import { type BackupReading, withBackup } from '../../backup/format/reader.js';
@@ -40,7 +40,10 @@ const BACKUP_POLL_MS = 250;
 export interface RunningRestore extends BackupReading {
   readonly globals: Globals;
   readonly keyPath: string;
-  /** Where to save the current state. If empty, it is saved next to the backup. */
+  /**
+   * Where to save the cluster's current state before the restore. An empty string means next to the
+   * backup that is being restored.
+   */
   readonly saveTo: string;
   readonly isConfirmed: boolean;
 }

@@ -120,7 +120,8 @@ export async function saveAt(
  */
 async function requireUnencryptedBackups(globals: Globals, folder: string): Promise<void> {
   const answer = await send(globals, ClusterStatusService.Members, {}).catch((thrown: unknown) => {
-    // Skip the check if the call is not supported, as on etcd, which does not have this service.
+    // Skip the check if the call fails for any reason other than an unreachable server. For
+    // example, an etcd server does not have this service.
     if (thrown instanceof ClientError && thrown.code !== 'CLIENT_UNREACHABLE') return null;
     throw thrown;
   });
@@ -131,7 +132,7 @@ async function requireUnencryptedBackups(globals: Globals, folder: string): Prom
   );
 }
 
-/** As in etcdctl, all failures of a transfer have one exit code. */
+/** Gives every expected failure of a snapshot transfer the same exit code, as etcdctl does. */
 function asTransfer<T>(globals: Globals, work: Promise<T>): Promise<T> {
   return work.catch((thrown: unknown) => {
     const failure = explain(thrown, globals);
@@ -139,7 +140,7 @@ function asTransfer<T>(globals: Globals, work: Promise<T>): Promise<T> {
   });
 }
 
-/** Resolves to the version of the server. */
+/** Saves a snapshot to the file at `path`. Resolves to the version of the server. */
 export async function saveToFile(
   globals: Globals,
   path: string,
@@ -215,8 +216,9 @@ function receive(
 }
 
 /**
- * Returns the options with only the best endpoint. Among the members that respond, it prefers
- * voters, then members that have a leader, then the member with the highest revision.
+ * Returns a copy of `globals` that contains only the best endpoint. Among the members that respond,
+ * this function prefers voters, then members that have a leader, then the member with the highest
+ * revision.
  */
 async function selectLatest(globals: Globals, options?: CallOptions): Promise<Globals> {
   if (globals.endpoints.length === 1) return globals;

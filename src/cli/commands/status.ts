@@ -7,7 +7,10 @@ import { defineCommand } from '../command.js';
 import { ExitCode } from '../failure.js';
 import { alignedLines, humanBytes, writeResult } from '../output.js';
 
-/** The exit code for each severity of the summary. A critical summary exits as unhealthy. */
+/**
+ * The exit code for each severity of the summary. If the summary is critical, the command exits
+ * with the code for an unhealthy cluster.
+ */
 const EXIT_CODES: Readonly<Record<string, ExitCode>> = {
   ok: ExitCode.ok,
   error: ExitCode.degraded,
@@ -44,7 +47,7 @@ function toRow(view: MemberView, furthest: number) {
   };
 }
 
-/** For example `learner (joining)` or `unreachable (learner, stopped)`. */
+/** Describes a member's role, such as `learner (joining)` or `unreachable (learner, stopped)`. */
 function roleText({ role, isLearner, phase, voteChange, isUnhealthy }: Row): string {
   const notes = [
     role === 'unreachable' && isLearner && 'learner',

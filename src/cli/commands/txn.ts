@@ -84,7 +84,7 @@ function formatOperation({ response }: ResponseOp, globals: Globals): Output {
   }
 }
 
-/** Parses a line in the same way as the command of the same name. */
+/** Parses a `get`, `put` or `del` line in the same way as the corresponding `raftkv` command. */
 async function readOperation(line: string): Promise<Input<RequestOp>> {
   const [name = '', ...words] = (line.match(/"(?:[^"\\]|\\.)*"|'[^']*'|\S+/g) ?? []).map(unquote);
   const read = <Declared extends Flags>(flags: Declared) => {
@@ -105,7 +105,10 @@ async function readOperation(line: string): Promise<Input<RequestOp>> {
   throw invalidInput(`invalid txn request: ${line} (expected get KEY, put KEY VALUE or del KEY)`);
 }
 
-/** The targets of a compare, with their names and the request field for the value. */
+/**
+ * The targets that a comparison can test. Each entry has the names that a user can type for the
+ * target, and the request field that holds the value to compare with.
+ */
 const TARGETS = [
   { names: /^(c|create)$/, target: Target.CREATE, field: 'createRevision' },
   { names: /^(m|mod)$/, target: Target.MOD, field: 'modRevision' },
@@ -121,7 +124,7 @@ const RESULTS = new Map([
 ]);
 const COMPARE = /^([a-z]+)\(\s*("(?:[^"\\]|\\.)*")\s*\)\s*(!=|=|<|>)\s*("(?:[^"\\]|\\.)*")$/;
 
-/** Parses a compare such as `mod("key") > "0"`. @throws Failure */
+/** Parses a comparison such as `mod("key") > "0"`. @throws Failure */
 function readCompare(line: string): Input<Compare> {
   const [, name = '', key = '', relation = '', quoted = ''] = COMPARE.exec(line) ?? [];
   const known = TARGETS.find(({ names }) => names.test(name));

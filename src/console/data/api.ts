@@ -55,8 +55,8 @@ export async function* stream<Reply>(
     for (;;) {
       const { value, done } = await reader.read().catch(throwUnreachable);
       if (done) return;
-      // Split only the new chunk instead of all pending text. One line can span many chunks, and
-      // would otherwise be scanned again for each of them.
+      // Split only the new chunk instead of all pending text. Otherwise, a line that spans many
+      // chunks would be scanned again each time a chunk arrives.
       const lines = value.split('\n');
       lines[0] = rest + lines[0]!;
       rest = lines.pop()!;

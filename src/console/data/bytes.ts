@@ -78,7 +78,7 @@ export function shorten(text: string, maxLength: number): string {
   return text.length > maxLength ? `${text.slice(0, maxLength)} …` : text;
 }
 
-/** Passing this value as `range_end` selects all keys from `key` on. */
+/** A request with this value as `range_end` selects its start key and all later keys. */
 export const ALL_FOLLOWING: Bytes = '\0';
 
 /** The `range_end` for all keys that begin with `prefix`. */
@@ -90,7 +90,10 @@ export function endOfPrefix(prefix: Bytes): Bytes {
   return ALL_FOLLOWING;
 }
 
-/** The fields of a request for a range. An empty `key` stands for the first key. */
+/**
+ * Encodes the `key` and `range_end` fields of a request. If `key` is empty and `end` is not, the
+ * range starts at the lowest possible key.
+ */
 export function encodeRange(key: Bytes, end: Bytes) {
   return { key: btoa(key === '' && end !== '' ? '\0' : key), range_end: btoa(end) };
 }

@@ -2,8 +2,8 @@ import { computed, signal } from '@preact/signals';
 import { call, sleep, UnreachableError } from './api.js';
 
 /*
- * The messages of proto/status.proto. In their JSON, 64-bit numbers are decimal strings, and fields
- * that are zero or empty are missing.
+ * The following types describe the JSON form of the messages in proto/status.proto. In that form,
+ * 64-bit numbers are decimal strings, and fields that are zero or empty are omitted.
  */
 
 /** The JSON form of the message `DescribedMember`. */
@@ -79,7 +79,7 @@ export function findMember(id: string | undefined): Member | undefined {
   return members.value.find((member) => member.id === id);
 }
 
-/** The member that serves this page, and the leader that it knows. */
+/** `serving` is the member that serves this page. `leader` is the leader that `serving` reports. */
 export const serving = computed(() => findMember(cluster.value?.responding_member_id));
 export const leader = computed(() => findMember(serving.value?.status?.leader_id));
 
@@ -123,8 +123,8 @@ export async function* followCluster(signal: AbortSignal): AsyncGenerator<void> 
 }
 
 /**
- * Called when the member that serves this page is unreachable. Drops its status and the verdict on
- * the cluster, because both are out of date.
+ * Called when the member that serves this page is unreachable. Drops that member's status and the
+ * assessment of the cluster's health, because both are out of date.
  */
 function forgetServingMember(): void {
   if (!serving.value) return;

@@ -28,7 +28,7 @@ export function count(amount: number, noun: string): string {
   return `${number(amount)} ${noun}${amount === 1 ? '' : 's'}`;
 }
 
-/** Formats a decimal ID of the JSON API as the commands and the logs show it. */
+/** Converts a decimal ID from the JSON API to hexadecimal, the form that the CLI and logs use. */
 export function hexId(id: string): string {
   return BigInt.asUintN(64, BigInt(id)).toString(16);
 }

@@ -75,12 +75,15 @@ interface RawTxn extends RawRange {
   readonly responses: readonly { readonly response_range?: RawRange }[];
 }
 
-/** The result of a conditional write, with what the key holds afterwards. */
+/** The result of a conditional write, including the state of the key afterwards. */
 interface Written extends KeyState {
   readonly isSaved: boolean;
 }
 
-/** The condition that a key has this modification revision, or does not exist if it is 0. */
+/**
+ * Builds the condition that the key's modification revision equals `revision`. If `revision` is 0,
+ * the condition is that the key does not exist.
+ */
 function isAt(key: Bytes, revision: number): object {
   return { key: btoa(key), target: 'MOD', result: 'EQUAL', mod_revision: revision };
 }
@@ -160,7 +163,10 @@ export async function* watchKeys(
   throw new UnreachableError();
 }
 
-/** Yields the state of a key, and again after each change. Throws when the watch ends. */
+/**
+ * Yields the current state of a key, and then its new state after each change. Throws when the
+ * watch ends.
+ */
 export async function* followKey(key: Bytes, signal: AbortSignal): AsyncGenerator<KeyState> {
   const state = await readKey(key, signal);
   yield state;

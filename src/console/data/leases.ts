@@ -63,7 +63,7 @@ interface LeasedKey {
 
 /** A client that holds or waits for a lock, or that leads or campaigns in an election. */
 export interface Participant extends LeasedKey {
-  /** The name of a lock or an election, or the key of `once`. */
+  /** The name of the lock or election, or the key that was passed to `Coordinator.once`. */
   readonly name: Bytes;
   readonly kind: 'lock' | 'election' | 'once';
   readonly entry: KeyEntry;
@@ -81,18 +81,22 @@ interface Label {
   readonly since: Date;
 }
 
-/** Limits how many leases that belong to no lock are read again in one refresh. */
+/**
+ * The maximum number of already known leases that are read again in one refresh. Leases that have
+ * the key of a `Participant` are always read, and do not count towards this limit.
+ */
 const MAX_REREAD = 50;
 /** The maximum number of new leases that are read in one refresh. */
 const MAX_NEW = 500;
 
 /**
  * Finds locks and elections by their keys: each participant has the key `<name>/<id of its lease>`.
- * etcd's clients and raftkv's use the same keys. Each lease needs a request of its own, so only the
- * leases of locks are read each time, and the other leases are read in rotation.
+ * The clients of etcd and of raftkv both use this form. Each lease must be read with a separate
+ * request. To limit the number of requests, only the leases of participants are read again in every
+ * call. The other leases are read in rotation.
  *
- * @param leases the leases that earlier calls have read, with the most recently read one last. This
- *   call updates the map
+ * @param leases the leases that earlier calls have read, ordered from least to most recently read.
+ *   This call updates the map
  */
 export async function readCoordination(leases: Map<string, LeaseDetails>, signal: AbortSignal) {
   const ids = new Set(await readLeaseIds(signal));
@@ -114,10 +118,11 @@ export async function readCoordination(leases: Map<string, LeaseDetails>, signal
     if (participant) participants.push(participant);
   });
   participants.sort((a, b) => a.entry.createRevision - b.entry.createRevision);
-  // Group the claims of `once` separately, because a lock and a claim can have the same name.
+  // A call of `Coordinator.once` claims a key, which can be the same as the name of a lock. Keep
+  // such claims and locks in separate groups.
   const queues = groupBy(participants, ({ name, kind }) => `${name}\0${kind === 'once'}`);
   return {
-    /** The participants of each lock or election. The first one holds the lock, or leads. */
+    /** The participants of each lock or election. The first is the lock's holder or the leader. */
     queues: [...queues].sort(([a], [b]) => (a < b ? -1 : 1)),
     registrations: keys.filter((one) => !isParticipant(one) && !isBookkeeping(one)),
     /** The number of leases whose keys are not known yet. */
@@ -156,8 +161,9 @@ function isJobRun({ key }: LeasedKey): boolean {
 }
 
 /**
- * Whether the key stands for a job run, a place in a lock or an election, or a claim of `once`. A
- * claim is recognised by its lease, which has only two keys: the claim and its label.
+ * Whether the key represents a running job, a participant in a lock or an election, or the claim
+ * that `Coordinator.once` holds while its work runs. Such a claim is recognised by its lease, which
+ * has only two keys: the claim and its label.
  */
 function isParticipant(one: LeasedKey): boolean {
   if (isJobRun(one)) return true;
@@ -171,8 +177,9 @@ async function readParticipant(one: LeasedKey, signal: AbortSignal): Promise<Par
   const { entry } = await readKey(one.key, signal);
   if (!entry) return null;
   const label = labelKey === undefined ? null : (await readKey(labelKey, signal)).entry;
-  // The key of a lock has an empty value, or a marker that distinguishes the lock `x/read` from the
-  // read-write lock `x`. Any other value belongs to an election.
+  // The value of a lock's key is either empty or a marker that starts with `@raftkv/`. (The markers
+  // tell the plain lock `x/read` from the read-write lock `x`, whose keys have the same form.) A
+  // key with any other value belongs to an election.
   const isLock = entry.value === '' || entry.value.startsWith('@raftkv/');
   const queueKind = isLock ? 'lock' : 'election';
   const kind = isQueued(one) ? queueKind : 'once';

@@ -1,6 +1,9 @@
 import { sleep } from './api.js';
 
-/** The requests of each kind in one interval, at the member that serves this page. */
+/**
+ * Statistics on the reads and writes that were handled during one interval. They cover only the
+ * member that serves this page.
+ */
 interface Sample {
   readonly unixSeconds: number;
   readonly reads: Rate;
@@ -20,7 +23,9 @@ const MAX_SAMPLES = 300;
 /** The samples, oldest first. They are kept while the user looks at other pages. */
 let samples: readonly Sample[] = [];
 
-/** Reads the metrics repeatedly, and yields all samples after each new one. */
+/**
+ * Reads the metrics repeatedly, and yields the whole list of samples each time a sample is added.
+ */
 export async function* followSamples(signal: AbortSignal): AsyncGenerator<readonly Sample[]> {
   for (let before = await readMetrics(signal); ;) {
     yield samples;
@@ -47,7 +52,10 @@ async function readMetrics(signal: AbortSignal) {
   return { text: await response.text(), at: performance.now() };
 }
 
-/** Adds up one series of the histogram of request durations, over the types that match `types`. */
+/**
+ * Adds up the values of one series (`count` or `sum`) of the histogram of request durations.
+ * Includes only the request types that match the regular expression `types`.
+ */
 function total({ text }: { readonly text: string }, series: string, types: string): number {
   const line = `^${DURATIONS}_${series}\\{.*type="(?:${types})".*\\} (\\S+)$`;
   const matches = [...text.matchAll(new RegExp(line, 'gm'))];

@@ -3,23 +3,23 @@ import { formatError } from './api.js';
 import { ALL_FOLLOWING, type Bytes, endOfPrefix } from './bytes.js';
 import { type KeyEvent, readRange } from './keys.js';
 
-/** Keys per request. */
+/** The maximum number of keys that one request reads. */
 const PAGE = 200;
 /**
- * The minimum number of children to load at a time. It is small because each subfolder with many
- * keys costs a request of its own.
+ * The minimum number of children to load at a time. The number is small because each child that is
+ * a folder with many keys costs one more request.
  */
 const MIN_CHILDREN = 40;
 /**
- * A folder at this depth lists all its keys, without further folders. This limits the depth of
- * recursion.
+ * A folder at this depth has no subfolders, and lists all its keys directly. This limits the depth
+ * of recursion.
  */
 const MAX_DEPTH = 32;
 const UPDATE_DELAY_MS = 100;
 
 /**
- * A folder holds all keys with a prefix that ends with the separator. Its children are loaded a
- * page at a time when it is opened.
+ * A folder holds all keys that begin with its prefix, such as `app/`. When the folder is opened,
+ * its children are loaded one page at a time.
  */
 export class Folder {
   /** Sorted by path. */
@@ -45,11 +45,14 @@ export interface Row {
   readonly path: Bytes;
   readonly parent: Folder;
   readonly folder?: Folder | undefined;
-  /** The row stands for the children of `parent` from `path` on, which are not loaded yet. */
+  /**
+   * Set if this row is a placeholder for the children of `parent` that are not loaded yet. Those
+   * children start at `path`.
+   */
   readonly isPlaceholder?: true;
 }
 
-/** The keys below a prefix as a tree. Only what is visible is loaded. */
+/** Presents the keys that begin with a prefix as a tree. Only the visible parts are loaded. */
 export class KeyTree {
   root: Folder;
   /** The tree contains all changes up to this revision. It is 0 until something is loaded. */
@@ -57,13 +60,13 @@ export class KeyTree {
   /** The children of the root and of all open folders, sorted by path. */
   readonly rows = signal<readonly Row[]>([]);
   /**
-   * For each request in flight, the changes that have arrived since it was sent. They are applied
-   * again after its response, which may not contain them.
+   * For each request in flight, the changes that have arrived since the request was sent. The
+   * response may not include these changes, so they are applied again after it arrives.
    */
   readonly #missed = new Set<KeyEvent[]>();
   #isUpdateDue = false;
 
-  /** @param separator empty for a list without folders */
+  /** @param separator divides keys into folders. If it is empty, the keys form a flat list */
   constructor(
     prefix: Bytes,
     readonly separator: Bytes,
@@ -99,7 +102,10 @@ export class KeyTree {
     this.#updateRows();
   }
 
-  /** Opens the folders that contain `key`, and returns its row, which may not be loaded yet. */
+  /**
+   * Opens the folders that contain `key`, and returns a row for the key, even if the key is not
+   * loaded yet.
+   */
   reveal(key: Bytes): Row {
     let parent = this.root;
     while (this.#pathIn(parent, key) !== key) {
@@ -118,8 +124,8 @@ export class KeyTree {
         if (row.folder?.isOpen) addRows(row.folder);
       }
       if (parent.next === null) return;
-      // Put the placeholder after the last child. That child can be beyond `parent.next`, because
-      // `reveal` adds folders that loading has not reached yet.
+      // Put the placeholder after the last child. That child's path can be greater than
+      // `parent.next`, because `reveal` can add a folder before its page has been loaded.
       const last = parent.children.at(-1);
       const path = last && last.path >= parent.next ? pathAfter(last) : parent.next;
       rows.push({ path, parent, isPlaceholder: true });
@@ -128,7 +134,9 @@ export class KeyTree {
     this.rows.value = rows;
   }
 
-  /** Resolves when more children are loaded, or the folder has a `failure`. */
+  /**
+   * Resolves when more children have been loaded, or when loading fails and sets `folder.failure`.
+   */
   async loadMore(folder: Folder): Promise<void> {
     if (folder.next !== null) await (folder.loading ??= this.#load(folder));
   }
@@ -146,8 +154,8 @@ export class KeyTree {
           this.#missed.delete(missed),
         );
         const last = entries.map(({ key }) => this.#add(folder, key)).at(-1);
-        // If the page ended inside a subfolder, continue after that subfolder. Its other keys are
-        // not needed until it is opened.
+        // If the page ended inside a subfolder, continue after that subfolder. The subfolder's
+        // remaining keys are not needed until the user opens it.
         const next = hasMore && last ? pathAfter(last) : ALL_FOLLOWING;
         const isComplete = next === ALL_FOLLOWING || !next.startsWith(folder.prefix);
         folder.next = isComplete ? null : next;
@@ -165,8 +173,8 @@ export class KeyTree {
   }
 
   /**
-   * Adds new keys and removes deleted ones. Folders that become empty disappear when they are
-   * opened again.
+   * Adds new keys and removes deleted ones. A folder that becomes empty disappears at once if it
+   * was fully loaded. Otherwise, it disappears when a later load finds it empty.
    */
   apply(events: readonly KeyEvent[]): void {
     for (const missed of this.#missed) {
@@ -225,14 +233,20 @@ export class KeyTree {
     return at < 0 ? key : key.slice(0, at + this.separator.length);
   }
 
-  /** The position of the separator that puts `key` into a subfolder, or -1. */
+  /**
+   * Returns the position in `key` of the first separator after the folder's prefix, or -1 if the
+   * key belongs directly in the folder and not in a subfolder.
+   */
   #separatorIn({ prefix, depth }: Folder, key: Bytes): number {
     const hasFolders = this.separator !== '' && depth < MAX_DEPTH;
     return hasFolders ? key.indexOf(this.separator, prefix.length) : -1;
   }
 }
 
-/** The first path after a key, or after all keys of a folder. */
+/**
+ * Returns the lowest path that sorts after the row's key. If the row is a folder, returns the
+ * lowest path that sorts after all keys in that folder.
+ */
 function pathAfter({ path, folder }: Row): Bytes {
   return folder ? endOfPrefix(path) : `${path}\0`;
 }

@@ -71,7 +71,9 @@ export function describeRange({ key, end }: Permission): string {
   return end === endOfPrefix(key) ? `${showKey(key)}*` : `${showKey(key)} up to ${showKey(end)}`;
 }
 
-/** Whether the roles of a user permit the access to one key. The role root may do everything. */
+/**
+ * Whether the user's roles permit this kind of access to `key`. The `root` role permits all access.
+ */
 export function permits(
   user: User,
   roles: readonly Role[],

@@ -11,21 +11,21 @@ import {
 export const FORMATS = ['text', 'JSON', 'YAML', 'hex'] as const;
 export type Format = (typeof FORMATS)[number];
 
-/** Larger values are not parsed, so that the page responds at once. */
+/** Values above this size are not parsed, so that the page stays responsive. */
 const MAX_PARSED = 256 * 1024;
 /** YAML has a lower limit, because its parser is much slower than the JSON parser. */
 const MAX_PARSED_YAML = 64 * 1024;
 /**
- * Indentation can make deeply nested JSON arbitrarily large. Above this size it is shown
- * unformatted.
+ * The maximum length of JSON after indentation. Indentation can make deeply nested JSON arbitrarily
+ * large, so JSON that would exceed this length is shown unformatted.
  */
 const MAX_LAID_OUT = 1024 * 1024;
 const MAX_SUMMARY = 200;
 
 /**
- * Decodes a value for editing, or returns null if a text field would change it. A text field turns
- * all line endings into `\n`, so the original endings can be restored only if they are all of the
- * same kind.
+ * Decodes a value for editing, or returns null if the value would not survive unchanged in a text
+ * field. A text field turns all line endings into `\n`, so the original endings can be restored
+ * only if they are all of the same kind.
  */
 function editableText(value: Bytes): string | null {
   const text = decodeText(value);
@@ -33,12 +33,15 @@ function editableText(value: Bytes): string | null {
   return /\r(?!\n)|(?<!\r)\n/.test(text) ? null : text;
 }
 
-/** Null if the value is better shown as hexadecimal numbers. */
+/** Decodes a value as text, or returns null if the value is better shown in hexadecimal. */
 function readableText(value: Bytes): string | null {
   return value.includes('\0') ? null : editableText(value);
 }
 
-/** Returns the start of a value, for lists. The cost does not depend on the size of the value. */
+/**
+ * Returns the start of a value, to be shown in lists. Only the first bytes are decoded, so this is
+ * fast even for a large value.
+ */
 export function summarize(value: Bytes): string {
   // A character takes up to four bytes. Do not cut inside a character or a line ending.
   const start = value.slice(0, 4 * (MAX_SUMMARY + 2));
@@ -77,7 +80,7 @@ export function present(value: Bytes, format: Format): Presentation {
 function presentText(text: string, format: Format): Presentation {
   if (format === 'YAML') return { text, read: readYaml };
   if (format === 'text') return { text, read: encodeText };
-  // JSON without any white space is shown on several lines, and saved without white space again.
+  // If the JSON has no white space, indent it for display, and remove the white space when saving.
   if (text.length <= MAX_LAID_OUT && isJson(text) && layOut(text, '') === text) {
     const indented = layOut(text, '  ', MAX_LAID_OUT);
     const read = (edited: string) => encodeText(layOut(checkJson(edited), ''));
@@ -131,12 +134,14 @@ function readYaml(text: string): Bytes {
   return encodeText(text);
 }
 
-/** A string, a number or word, or a single punctuation character. */
+/**
+ * Matches one JSON token: a string, a number, a word such as `true`, or a punctuation character.
+ */
 const TOKEN = /"(?:[^"\\]|\\.)*"|[^\s{}[\],:"]+|[{}[\],:]/g;
 
 /**
- * Formats valid JSON. Parsing it and calling JSON.stringify would round large numbers and reorder
- * numeric keys.
+ * Formats valid JSON. This does not use JSON.parse and JSON.stringify, because they would round
+ * large numbers and reorder numeric keys.
  *
  * @param indent if empty, everything goes on one line without spaces
  * @param maxLength formatting stops as soon as the result exceeds this length

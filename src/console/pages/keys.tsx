@@ -9,7 +9,7 @@ import { parameter, setParameters } from '../router.js';
 
 const SEPARATORS = ['/', '.', ':', '-'];
 
-/** The key space as a tree on the left, the selected key on the right. */
+/** Shows the key space as a tree on the left, and the selected key on the right. */
 export function KeysPage() {
   const search = parameter('search');
   const separator = parameter('separator') || '/';

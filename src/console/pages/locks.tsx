@@ -93,8 +93,8 @@ function Queue({ participants: [holder, ...waiting] }: { readonly participants: 
 }
 
 /**
- * The time at which this page first saw each key. It serves to estimate the age of keys from etcd's
- * clients, which store no timestamps.
+ * The time at which this page first saw each key. The page uses it to estimate the age of keys that
+ * etcd's clients have written, because those clients store no timestamps.
  */
 const firstSeen = new Map<string, number>();
 

@@ -130,8 +130,8 @@ function MemberCard(member: Member) {
   const { serves, summary, findings = [] } = verdict.value;
   const role = describeRole(member);
   const isDown = !status && [summary, ...findings].some((one) => one.member_ids?.includes(id));
-  // Offer to transfer the leadership only if the leader serves this page, because other members
-  // refuse that request.
+  // Offer to transfer the leadership only if the member that serves this page is the leader,
+  // because other members refuse that request.
   const canLead =
     status && !member.is_learner && role !== 'leader' && leader.value === serving.value;
   return (

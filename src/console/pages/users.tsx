@@ -53,7 +53,7 @@ export function UsersPage() {
 }
 
 function UserCard({ name, roles, allRoles }: User & { readonly allRoles: readonly Role[] }) {
-  // Always offer the role root, which exists implicitly once authentication is enabled.
+  // Always offer the `root` role, which exists implicitly once authentication is enabled.
   const choices = [...new Set(['root', ...allRoles.map((role) => role.name)])];
   const changeRoles = async (fields: Fields): Promise<void> => {
     for (const role of choices) {

@@ -7,7 +7,10 @@ import { useFollowed } from '../parts/hooks.js';
 import { parameter, setParameters } from '../router.js';
 
 const MAX_EVENTS = 500;
-/** The maximum total size of the events' keys and values, which are kept for filtering. */
+/**
+ * The page keeps the key and the value of each event so that the user can filter the events. This
+ * constant limits the total size of those keys and values.
+ */
 const MAX_EVENT_BYTES = 32 * 1024 * 1024;
 
 interface SeenEvent extends KeyEvent {
@@ -15,8 +18,9 @@ interface SeenEvent extends KeyEvent {
 }
 
 /**
- * Returns a function for `useFollowed` that yields the latest changes, the newest first. If that
- * function is called again after an interruption, it resumes after the last revision that it saw.
+ * Returns a generator function to pass to `useFollowed`. The generator yields lists of the latest
+ * changes, with the newest change first. If it is started again after an interruption, it resumes
+ * after the last revision that it saw.
  */
 function followChanges(prefix: Bytes) {
   const end = endOfPrefix(prefix);
@@ -45,7 +49,7 @@ function followChanges(prefix: Bytes) {
   };
 }
 
-/** The changes of all keys with a prefix, as they happen. */
+/** Shows a live list of the changes to all keys that have a given prefix. */
 export function WatchPage() {
   const prefix = parameter('prefix');
   const filter = parameter('filter');
@@ -104,7 +108,10 @@ export function WatchPage() {
   );
 }
 
-/** @param events the newest first */
+/**
+ * Returns the newest events, up to the limits MAX_EVENTS and MAX_EVENT_BYTES. `events` must be
+ * sorted from newest to oldest.
+ */
 function newest(events: readonly SeenEvent[]): SeenEvent[] {
   let bytes = 0;
   return events.slice(0, MAX_EVENTS).filter(({ entry }) => {

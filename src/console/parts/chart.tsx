@@ -11,7 +11,7 @@ interface Series {
 interface ChartProps {
   readonly title: string;
   readonly unit: string;
-  /** Seconds since 1970, one for each value. */
+  /** The time of each value in a series, in seconds since 1970. */
   readonly times: readonly number[];
   readonly series: readonly Series[];
 }
@@ -24,8 +24,8 @@ export function Chart({ title, unit, times, series }: ChartProps) {
   const plot = useRef<uPlot | null>(null);
   useEffect(() => {
     const container = ref.current!;
-    // A canvas cannot use CSS custom properties, so let the container resolve them to the colors of
-    // the current theme.
+    // A canvas cannot use CSS custom properties, so set each property as the container's color and
+    // read back the color that it has in the current theme.
     const color = (name: string): string => {
       container.style.color = `var(${name})`;
       return getComputedStyle(container).color;

@@ -5,8 +5,8 @@ import { Failure } from './elements.js';
 import { useAction } from './hooks.js';
 
 /**
- * True with `--console=read-only`. The console then hides the controls that change anything. In
- * both modes, the cluster checks the user's permissions.
+ * True if the member was started with `--console=read-only`. The console then hides all controls
+ * that make changes. The cluster checks the user's permissions whether or not this is set.
  */
 export const isReadOnly = !!document.querySelector(
   'meta[name="raftkv-console"][content="read-only"]',
@@ -18,8 +18,8 @@ interface DialogContent {
 }
 
 /**
- * The dialog that is open. Pages pass it to their data hooks as a dependency, so that they reload
- * when a dialog closes and at once show the changes that the user made in it.
+ * The dialog that is open. Pages use it as a dependency of the hooks that load their data. A page
+ * therefore reloads its data when a dialog closes, and immediately shows the user's changes.
  */
 export const openDialog = signal<DialogContent | null>(null);
 
@@ -50,15 +50,15 @@ export function Dialog({ title, children }: DialogContent) {
   );
 }
 
-/** The values of a form by name. A checkbox is missing unless it is checked. */
+/** The values of a form's fields, keyed by field name. An unchecked checkbox has no entry. */
 export type Fields = Readonly<Partial<Record<string, string>>>;
 
 interface FormProps {
   readonly children?: ComponentChildren;
-  /** The label of the button, which says what happens. */
+  /** The label of the submit button. It names the action that the form performs. */
   readonly action: string;
   readonly isDangerous?: boolean;
-  /** The command that does the same in a terminal. */
+  /** The terminal command that has the same effect as submitting the form. */
   readonly command?: string;
   /** If this rejects, the form shows the reason. */
   readonly onSubmit: (fields: Fields) => Promise<unknown>;
@@ -97,7 +97,9 @@ export function Form({ children, action, isDangerous, command, onSubmit, onCance
 
 interface DialogButtonProps extends Omit<FormProps, 'action'> {
   readonly label: string;
-  /** The title of the dialog and the label of its button. Both default to `label`. */
+  /**
+   * `title` is the dialog's title, and `action` labels its submit button. Both default to `label`.
+   */
   readonly title?: string;
   readonly action?: string;
   readonly class?: string;
@@ -106,9 +108,9 @@ interface DialogButtonProps extends Omit<FormProps, 'action'> {
 }
 
 /**
- * A button that opens a dialog with a form. The dialog closes when the action has succeeded. It
- * keeps the props that the button had when it was clicked, so the action applies to the data that
- * the user saw.
+ * A button that opens a dialog with a form. The dialog closes when the action has succeeded. The
+ * dialog keeps the props that the button had when it was clicked, so the action applies to the data
+ * that the user saw.
  */
 export function DialogButton({ label, title = label, ...props }: DialogButtonProps) {
   if (isReadOnly && !props.changesNothing) return null;

@@ -6,15 +6,15 @@ interface DifferencesProps {
   readonly after: string;
 }
 
-/** Longer texts are not compared. */
+/** Two texts are not compared if their combined length exceeds this number of characters. */
 const MAX_COMPARED = 200_000;
 /**
- * Limits the duration of a comparison, which grows with the square of the number of lines that
- * differ.
+ * The time limit for a comparison. A limit is needed because the running time is quadratic in the
+ * number of lines that differ.
  */
 const MAX_COMPARISON_MS = 500;
 
-/** The lines that were removed and added between two texts. */
+/** Shows a line-by-line diff of two texts. */
 export function Differences({ before, after }: DifferencesProps) {
   const parts = useMemo(() => {
     if (before.length + after.length > MAX_COMPARED) return undefined;

@@ -7,7 +7,7 @@ interface FailureProps {
   readonly failure: string | undefined;
 }
 
-/** Shows why something has failed, if it has. */
+/** Shows the error message `failure`, or nothing if there is no error. */
 export function Failure({ failure }: FailureProps) {
   return (
     failure && (
@@ -44,7 +44,7 @@ export function KeyLink({ path }: { readonly path: Bytes }) {
   return <Link to={linkTo('keys', { key: showKey(path) })}>{showKeyStart(path)}</Link>;
 }
 
-/** The options of a `select`. */
+/** Renders an `<option>` element for each value, for use in a `<select>`. */
 export function options(values: readonly string[]) {
   return values.map((value) => <option key={value}>{value}</option>);
 }

@@ -8,9 +8,10 @@ document.addEventListener('visibilitychange', () => (isVisible.value = !document
 const RETRY_MS = 2_000;
 
 /**
- * Returns the latest value that `follow` has yielded, and the reason if it has failed since.
- * `follow` starts again when one of `inputs` changes, and after a failure. It is suspended while
- * the page is hidden, because a browser opens only six connections to a member across all tabs.
+ * Returns the latest value that `follow` has yielded. If `follow` has failed since then, the result
+ * also contains the error message. `follow` starts again when one of `inputs` changes, and after a
+ * failure. It is suspended while the page is hidden, because a browser opens only six connections
+ * to a member across all tabs.
  */
 export function useFollowed<Value>(
   follow: (signal: AbortSignal) => AsyncIterable<Value>,
@@ -40,15 +41,15 @@ export function useFollowed<Value>(
 }
 
 /**
- * Loads can be costly, so the pause between two polls is at least this many times the duration of
- * the last load.
+ * Polling can be costly, so the pause after each poll lasts at least as long as that poll took,
+ * multiplied by this factor.
  */
 const IDLE_FACTOR = 4;
 
 /**
- * Like `useFollowed`, for a value that is loaded with requests.
+ * Like `useFollowed`, but gets the value from an async function instead of an async iterable.
  *
- * @param intervalMs if set, the value is also polled, at most this often
+ * @param intervalMs if set, `load` is called repeatedly, with at least this pause between calls
  */
 export function useLoaded<Value>(
   load: (signal: AbortSignal) => Promise<Value>,
@@ -66,8 +67,8 @@ export function useLoaded<Value>(
 }
 
 /**
- * Tracks an action that the user starts. `run` starts the action, and records the reason if it
- * fails.
+ * Tracks an action that the user starts. The returned function `run` starts the action. If the
+ * action fails, its error message is returned as `failure`.
  */
 export function useAction() {
   const [state, setState] = useState<{ readonly isBusy?: true; readonly failure?: string }>({});

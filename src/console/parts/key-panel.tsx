@@ -28,7 +28,10 @@ function leave(): void {
  */
 export function KeyPanel({ path }: { readonly path: Bytes }) {
   const { value: watched, failure } = useFollowed((signal) => followKey(path, signal), []);
-  /** The state after the user's last write, which may be known before the watch reports it. */
+  /**
+   * The state of the key after the user's last write. The response to the write may deliver this
+   * state before the watch does.
+   */
   const [written, setWritten] = useState<KeyState | null>(null);
   const state = watched && written && written.revision > watched.revision ? written : watched;
   const [view, setView] = useState<'Value' | 'History'>('Value');
@@ -109,7 +112,7 @@ function Remaining({ lease }: { readonly lease: string }) {
   return <Link to={linkTo('leases', { lease: hexId(lease) })}>{left}</Link>;
 }
 
-/** A text that is not saved yet. */
+/** A change that the user has made in the editor but has not saved yet. */
 interface Edit {
   readonly text: string;
   /** The version of the key that the user began to edit, or null if the key did not exist. */

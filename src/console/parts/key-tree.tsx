@@ -16,8 +16,8 @@ interface TreeProps {
 }
 
 /**
- * Shows the keys with a prefix as a tree. When the prefix changes, the page passes a different
- * Preact `key`, which creates a new tree.
+ * Shows a tree of the keys that begin with `prefix`. When the prefix changes, the page passes a
+ * different Preact `key`, which creates a new tree.
  */
 export function Tree({ prefix, separator }: TreeProps) {
   // Search results are shown as a flat list, because folders would get in the way.
@@ -112,8 +112,8 @@ function scrollTo(list: HTMLElement, index: number): void {
 }
 
 /**
- * Tracks the focused row, and keeps the rows where they are on the screen when other clients add or
- * remove keys above them.
+ * Tracks the focused row, and adjusts the scroll position so that the visible rows do not move when
+ * other clients add or remove keys above them.
  */
 function usePosition(tree: KeyTree) {
   const list = useRef<HTMLDivElement | null>(null);
@@ -181,8 +181,8 @@ const STEPS: Readonly<Record<string, number>> = {
 };
 
 /**
- * Handles a key press in the tree. Returns the index that gets the focus, which may be out of
- * range, or null if the key has no meaning here.
+ * Handles a key press in the tree. Returns the index of the row to focus, or null if the tree does
+ * not use the pressed key. The index may be out of range.
  */
 function handleKey(tree: KeyTree, at: number, pressed: string): number | null {
   const row = tree.rows.value[at]!;
@@ -210,7 +210,7 @@ function activate(tree: KeyTree, { path, folder }: Row): void {
   else setParameters({ key: showKey(path) });
 }
 
-/** Time until children that could not be loaded are requested again. */
+/** The delay before another attempt to load a folder's children after a failure. */
 const RETRY_MS = 5_000;
 
 /** A row that loads more of its folder's children as soon as it becomes visible. */
@@ -240,8 +240,8 @@ function Placeholder({ tree, row }: { readonly tree: KeyTree; readonly row: Row 
 }
 
 /**
- * Above this rate, live changes are not shown, because they would only flicker and put load on the
- * member.
+ * If keys change faster than this, the tree stops showing changes live. At such a rate the rows
+ * would only flicker, and the watch would put load on the member.
  */
 const MAX_CHANGES_PER_SECOND = 500;
 

@@ -7,13 +7,13 @@ import { setParameters } from '../router.js';
 import { Failure } from './elements.js';
 import { useAction } from './hooks.js';
 
-/** Keys per request: small enough that the page stays responsive while they are decoded. */
+/** This number is small enough that the page stays responsive while it decodes a response. */
 const KEYS_PER_REQUEST = 1_000;
 const VALUES_PER_REQUEST = 200;
 const MAX_RESULTS = 500;
 /**
- * Above this many keys, a search is so expensive for the member that the user must start it
- * explicitly.
+ * If the cluster has more keys than this, a search is so expensive for the member that the user
+ * must start it explicitly.
  */
 const MAX_UNASKED = 100_000;
 
@@ -32,7 +32,7 @@ interface SearchEverywhereProps {
   readonly hasNoPrefixMatch: boolean;
 }
 
-/** Searches all keys, or all keys and values, for a text at any position. */
+/** Searches all keys, and optionally their values, for the substring `text`. */
 export function SearchEverywhere({ text, hasNoPrefixMatch }: SearchEverywhereProps) {
   const [progress, setProgress] = useState<Progress | null>(null);
   const { run, isBusy, failure } = useAction();

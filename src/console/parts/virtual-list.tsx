@@ -4,7 +4,7 @@ import { useLayoutEffect, useState } from 'preact/hooks';
 interface VirtualListProps<Item> extends HTMLAttributes<HTMLDivElement> {
   readonly items: readonly Item[];
   readonly rowHeight: number;
-  /** Must return one element with a `key`. */
+  /** Renders one row. It must return a single element that has a `key` prop. */
   readonly row: (item: Item, index: number) => ComponentChildren;
   readonly list: RefObject<HTMLDivElement | null>;
 }
@@ -13,8 +13,8 @@ interface VirtualListProps<Item> extends HTMLAttributes<HTMLDivElement> {
 const GROUP = 8;
 
 /**
- * A list of any length, of which only the rows near the visible ones are drawn. All rows have the
- * same height.
+ * A list that can have any length, because it draws only the rows in and near the visible area. All
+ * rows have the same height.
  */
 export function VirtualList<Item>({
   items,

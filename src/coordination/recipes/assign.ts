@@ -25,12 +25,14 @@ import { callBack, type Claim, createClaim, Participant, supervise, WorkControl 
 /*
  * Each replica has one lease, with these keys below `<name>/@raftkv/assign/`:
  *
- *   replicas/<lease id>   the items that the replica lists
- *   items/<item>          the replica owns the item. The create revision is the fencing token
+ *   replicas/<lease id>   holds the replica's list of items, encoded as checksums
+ *   items/<item>          exists for each item that the replica owns. The key's create revision is
+ *                         the fencing token
  *
  * Invariant: a replica creates an item's key only if that key does not exist, works on the item
- * only while it holds the key, and deletes the key only after the work has ended. shares.ts decides
- * which items a replica wants.
+ * only while it holds the key, and deletes the key only after the work has ended.
+ *
+ * The code in shares.ts decides which items a replica should own.
  */
 
 /**
@@ -44,7 +46,10 @@ const MAX_ITEM_LENGTH = 1_000;
  * because each round reads all items.
  */
 const ROUND_DELAY_MS = 20;
-/** How long a round may start and stop work before it yields, so that the lease can be renewed. */
+/**
+ * A round yields to the event loop after it has spent this long starting and stopping work.
+ * Otherwise a long round would prevent the lease from being renewed.
+ */
 const SLICE_MS = 10;
 /**
  * The number of writes per transaction. It is half of the server's default limit on operations,
@@ -60,9 +65,12 @@ export interface AssignOptions {
    */
   readonly ttlMs?: number | undefined;
   /**
-   * Receives the same errors as the coordinator's logger: an item's work threw, another program
-   * wrote an item's key, or the cluster refused a request (`item` is then undefined). The work or
-   * the request is retried after a backoff.
+   * Receives the same errors as the coordinator's logger. It is called when:
+   * - the work on an item throws;
+   * - another program has written an item's key;
+   * - the cluster refuses a request. In this case, `item` is undefined.
+   *
+   * Failed work and refused requests are retried after a backoff.
    */
   readonly onError?: ((error: Error, item: string | undefined) => void) | undefined;
 }
@@ -83,16 +91,19 @@ const ITEM = rule(
 );
 
 /**
- * An item that this replica owns. Its signal fires for the same reasons as that of any claim. In
- * addition, it fires with `COORDINATION_REASSIGNED` when the item must move to another replica or
- * is no longer listed.
+ * An item that this replica owns. Its `signal` fires in the cases that {@link Claim} describes. It
+ * also fires with `COORDINATION_REASSIGNED` when the item must move to another replica, or has been
+ * removed from the list of items.
  */
 export interface AssignedItem extends Claim {
-  /** One of the items of `assign`. */
+  /** The name of the item, as it was passed to `assign` or `update`. */
   readonly item: string;
 }
 
-/** This replica's participation in `assign`. It works on its share until it is closed. */
+/**
+ * Represents this replica's participation in `assign`. The replica works on its share of the items
+ * until this object is closed.
+ */
 export class Assignment implements AsyncDisposable {
   readonly #runner: AssignRunner;
 
@@ -114,15 +125,18 @@ export class Assignment implements AsyncDisposable {
   }
 
   /**
-   * Replaces this replica's list of items. An item is assigned to an owner as long as it is on the
-   * list of any replica.
+   * Replaces this replica's list of items. An item keeps being assigned as long as at least one
+   * replica has the item on its list.
    */
   update(items: Iterable<string>): void {
     this.#runner.items = checkedItems(items);
     this.#runner.owner?.wake();
   }
 
-  /** Aborts all work on this replica, and releases each item when its work has ended. */
+  /**
+   * Aborts all work that this replica is running. Each item is released as soon as the work on that
+   * item has ended.
+   */
   close(): Promise<void> {
     return this.#runner.close();
   }
@@ -145,16 +159,19 @@ function checkedItems(items: Iterable<string>): Item[] {
   return toItems(names);
 }
 
-/** Holds the part of an assignment's state that is kept when a lost lease is replaced. */
+/**
+ * Holds the state of an assignment that must survive when the replica loses its lease and obtains a
+ * new one.
+ */
 class AssignRunner extends Participant {
   /**
-   * For each item with running work, a promise that resolves when the work ends. This includes work
-   * that began under earlier leases.
+   * Maps each item whose work is running to a promise that resolves when the work ends. The map
+   * includes work that began under earlier leases.
    */
   readonly working = new Map<string, Promise<void>>();
   owner: ItemOwner | undefined;
 
-  /** @param localName the name without the namespace */
+  /** @param localName the name of the assignment, without the namespace prefix */
   constructor(
     context: Context,
     readonly localName: string,
@@ -210,7 +227,7 @@ class ItemOwner {
    * its key is gone. Otherwise the outdated key would make the replica start the item's work again.
    */
   readonly #owned = new Map<string, OwnedItem>();
-  /** Caches the decoded lists, because each round needs all of them. */
+  /** Caches the replicas' decoded item lists, because each round needs all of them. */
   readonly #lists = new WeakMap<Entry<string>, ItemList>();
   readonly #changed = new Condition();
   #hasChanged = true;
@@ -242,8 +259,9 @@ class ItemOwner {
   }
 
   /**
-   * Runs until the lease is lost or closed. If the lease is lost, it returns without waiting for
-   * the work to end. Rejects if the cluster refuses the watch.
+   * Runs until the lease is lost or closed. If the lease is lost, this method returns without
+   * waiting for the work to end. It rejects if the cluster refuses the watch on the assignment's
+   * keys.
    */
   async run(): Promise<void> {
     const { runner, lease } = this;
@@ -262,7 +280,8 @@ class ItemOwner {
     await this.#keys.close();
     if (closed.aborted) return closing;
     if (isRefused) throw watchEnded.reason;
-    // If this fails, the keys are deleted when the lease expires.
+    // Release the keys of the lost lease in the background. If that fails, the keys are deleted
+    // when the lease expires.
     runUntil(runner.context, [closed], (operation) => this.#releaseAfterLoss(operation)).catch(
       () => undefined,
     );
@@ -317,13 +336,16 @@ class ItemOwner {
     await revoke(operation.context, leaseId);
   }
 
-  /** Reconciles the keys with this replica's share after each change. Ends only by throwing. */
+  /**
+   * Runs a round of rebalancing after each change, so that this replica comes to own its share of
+   * the items. This method never returns normally: it runs until it throws.
+   */
   async #balance(operation: Operation): Promise<void> {
     const { context, signal } = operation;
     let revision = 0;
     this.wake();
     for (;;) {
-      // Wait until the mirror shows the writes of the previous round.
+      // Wait until `#keys`, the local copy of the keys, shows the writes of the previous round.
       await this.#keys.waitFor(revision, { signal, timeoutMs: Infinity });
       while (!this.#hasChanged && !signal.aborted) await this.#changed.wait();
       await context.clock.sleep(ROUND_DELAY_MS, signal);
@@ -344,8 +366,8 @@ class ItemOwner {
     // Shares are computed from the published lists, so that all replicas get the same result.
     const published = this.#keys.get(key);
     const writes = published === encodeList(this.#listed) ? await this.#moveItems() : [];
-    // A replica that is closing publishes an empty list, so that the other replicas take each of
-    // its items as soon as it is released.
+    // A replica that is closing publishes an empty list. The other replicas can then take over each
+    // item as soon as this replica has released it.
     this.#listed = this.runner.closed.aborted ? [] : this.runner.items;
     const list = encodeList(this.#listed);
     return published === list ? writes : [opPut(key, list, { lease }), ...writes];
@@ -436,9 +458,10 @@ class ItemOwner {
   }
 
   /**
-   * Runs the work of an item. Resolves only after the stop signal has fired, so the replica keeps
-   * the item even if the work returns earlier.
-   * @param earlier the work on the same item that this process began under an earlier lease
+   * Runs the work of an item. Resolves only after the item's `stop` signal has fired, so the
+   * replica keeps the item even if the work returns earlier.
+   * @param earlier resolves when this process has finished the work on the same item that it began
+   *   under an earlier lease
    */
   async #work(owned: OwnedItem, earlier: Promise<void> | undefined): Promise<void> {
     const { runner, lease } = this;
@@ -446,7 +469,7 @@ class ItemOwner {
     const { item, key, token, stop, lost } = owned;
     if (earlier) await earlier;
     const assigned = createClaim(lease, owned, { key, token, item });
-    // The assignment may have been closed, or the lease lost, since the round began.
+    // Since the round began, the assignment may have been closed or the lease may have been lost.
     for (const end of [closed, lease.signal]) if (end.aborted) owned.abort(end.reason);
     const attempt = () =>
       supervise(context, { assignment: name, item }, owned, () => work(assigned));
@@ -458,8 +481,9 @@ class ItemOwner {
 }
 
 /**
- * Sends any number of independent writes, which must do no harm if they are repeated.
- * @returns the revision after the last one, or 0 if there is none
+ * Sends the writes in as many transactions as necessary. The writes must be independent of each
+ * other and safe to repeat.
+ * @returns the revision after the last write, or 0 if there are no writes
  */
 async function writeAll(operation: Operation, writes: Operations): Promise<number> {
   let revision = 0;

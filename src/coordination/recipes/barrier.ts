@@ -6,8 +6,8 @@ import { ifCreatedAt } from '../values.js';
 import { WAIT, Wait, type WaitOptions } from './watch.js';
 
 /**
- * Blocks waiting clients until it is lifted. The barrier is a key without a lease, so it stays in
- * place even if the client that created it crashes.
+ * A barrier blocks the clients that call `wait` until a client calls `lift`. It is stored as a key
+ * without a lease, so it stays in place even if the client that created it crashes.
  */
 export class Barrier {
   /** @internal */
@@ -18,7 +18,7 @@ export class Barrier {
     checkCall('barrier', { name });
   }
 
-  /** Creates the key, unless it exists. */
+  /** Puts the barrier in place by creating its key. Does nothing if the key already exists. */
   async hold(call: Call = {}): Promise<void> {
     checkCall('hold', {}, call);
     const txn = ifCreatedAt(this.name, 0, opPut(this.name, ''));
@@ -34,8 +34,9 @@ export class Barrier {
   }
 
   /**
-   * Resolves when the barrier is not held.
-   * @throws {@link CoordinationError} `COORDINATION_TIMEOUT` after `waitMs`
+   * Resolves when the barrier is lifted, or at once if it is not in place.
+   * @throws {@link CoordinationError} `COORDINATION_TIMEOUT` if the barrier is still in place after
+   *   `waitMs`
    */
   async wait(options: WaitOptions = {}): Promise<void> {
     checkOptions('wait', options, WAIT);

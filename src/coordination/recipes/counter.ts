@@ -6,7 +6,7 @@ import { KeyStore } from '../kv.js';
 import type { Call } from '../types.js';
 import { Wait } from './watch.js';
 
-/** Safe integers as decimal text. */
+/** A codec that stores safe integers as decimal text. */
 const DECIMAL: Codec<number> = {
   encode(value) {
     if (Number.isSafeInteger(value)) return String(value);
@@ -44,19 +44,19 @@ export class Counter {
   }
 
   /**
-   * Adds to the value and returns the sum. Each call needs a read and a write, and a coordinator
-   * runs its calls for the same counter one at a time. After an error with `maybeApplied`, the
-   * amount may have been added.
+   * Adds `amount` to the counter and returns the new value. Each call needs a read and a write.
+   * Calls for the same counter run one at a time if they are made through the same coordinator.
+   * After an error with `maybeApplied`, the amount may have been added.
    *
    * @param amount an integer, which can be negative. Default: 1
    * @throws {@link CoordinationError} `COORDINATION_BAD_VALUE` if the key holds no integer or the
    *   sum is not a safe integer; `COORDINATION_TIMEOUT` if `timeoutMs` passes while this call waits
-   *   for earlier ones
+   *   for earlier calls
    */
   async add(amount = 1, call: Call = {}): Promise<number> {
     checkCall('add', { amount }, call);
-    // Run additions one at a time. Of n concurrent compare-and-swaps only one succeeds and the
-    // others must retry, so running them concurrently would take n² requests.
+    // Run additions one at a time. If n compare-and-swap operations run concurrently, only one
+    // succeeds and the others must retry. So n concurrent additions would need about n² requests.
     const { additions, prefix } = this.#store.context;
     const id = prefix + this.#key;
     const earlier = additions.get(id);

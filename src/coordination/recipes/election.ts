@@ -20,7 +20,10 @@ export interface LeadOptions {
    * enforces a minimum. Default: 10,000.
    */
   readonly ttlMs?: number | undefined;
-  /** Ends the campaign or the term. `lead` then resolves. */
+  /**
+   * When this signal fires, the client stops campaigning, or steps down if it is the leader. `lead`
+   * then resolves.
+   */
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -33,8 +36,8 @@ export async function lead(
   options: LeadOptions = {},
 ): Promise<void> {
   checkCall('lead', { name, work }, options, LEAD);
-  // Throw if the coordinator is already closed. If `lead` resolved instead, a loop around it would
-  // starve the event loop.
+  // Throw if the coordinator is already closed. If `lead` resolved instead, an application that
+  // calls `lead` in a loop would starve the event loop.
   context.signal.throwIfAborted();
   const { value = '', signal } = options;
   const isCancelled = (): boolean => context.signal.aborted || signal?.aborted === true;
@@ -62,7 +65,7 @@ export async function lead(
   }
 }
 
-/** The leadership of this client, until it is lost. */
+/** One period during which this client is the leader. */
 export class LeaderTerm {
   /** The name of the election. */
   readonly name: string;
@@ -81,7 +84,7 @@ export class LeaderTerm {
     this.#value = value;
   }
 
-  /** What observers see. */
+  /** The value that observers of the election see. */
   get value(): string {
     return this.#value;
   }
@@ -117,15 +120,19 @@ export class LeaderTerm {
 
 /** The leader as observers see it. */
 export interface ElectedLeader {
-  /** The option `value` of `lead`, or what the leader has proclaimed since. */
+  /**
+   * The value that the leader last passed to `proclaim`. If it has not called `proclaim`, this is
+   * the `value` option that it passed to `lead`.
+   */
   readonly value: string;
-  /** The fencing token of its term. */
+  /** The fencing token of the leader's term. */
   readonly token: number;
 }
 
 /**
- * Yields the leader, which is the owner of the oldest key. It can skip intermediate values, but
- * never the latest.
+ * Yields the current leader, and yields again whenever the leader or its value changes. The leader
+ * is the candidate with the oldest key. If changes follow each other quickly, the iterator may skip
+ * some of them, but it always yields the latest state.
  */
 export function leader(
   context: Context,
@@ -137,8 +144,8 @@ export function leader(
   const newCandidate = newKeyFilter(candidates);
   return iterate(context, options, async function* (operation) {
     /**
-     * The mod revision of the leader's key that was last yielded. It is undefined if the last yield
-     * reported no leader, and 0 before the first yield.
+     * The mod revision that the leader's key had at the last yield. It is 0 before the first yield,
+     * and undefined if the last yield reported that there is no leader.
      */
     let yielded: number | undefined = 0;
     for (;;) {

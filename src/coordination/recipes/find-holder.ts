@@ -16,7 +16,8 @@ export async function findHolder(operation: Operation, name: string): Promise<Ho
     for (const folder of [ITEM_KEYS, RUN_KEYS]) {
       const key = name.slice(0, index) + folder + name.slice(index + 1);
       const kv = await readIfPermitted(operation, key);
-      // The key of an item or a run has its label as its value, so pass it as both owner and label.
+      // For an item or a run, the label is stored in the owner's key itself, not in a separate key.
+      // So pass the same key for both arguments.
       if (kv !== undefined && kv.lease !== 0n) return toHolder(kv, kv);
     }
   }

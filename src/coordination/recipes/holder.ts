@@ -12,18 +12,18 @@ import type { Operations } from '../values.js';
 /*
  * A label says which process holds a lock, a leadership or a claim of `once`, and since when. The
  * label is stored in a separate key, `<name>@<lease id>`, because the key of an election or of
- * `once` already has a value that other clients read. The label's key is not below `<name>/`, where
- * etcd's clients would mistake it for a candidate. It is attached to the holder's lease, and is
- * deleted with that lease.
+ * `once` already has a value that other clients read. The label's key is deliberately outside the
+ * prefix `<name>/`, because etcd's clients treat every key with that prefix as a candidate. The
+ * label's key is attached to the holder's lease, and is deleted with that lease.
  */
 
 /**
- * When a call times out, it looks up the current holder to name it in the error. This is the
- * timeout of that lookup.
+ * When a call times out, it looks up the current holder so that the error can name the holder. This
+ * constant is the timeout of that lookup.
  */
 const LOOKUP_TIMEOUT_MS = 1_000;
 
-/** The value of a label. */
+/** Returns a label that names this process and the current time. */
 export function createLabel({ process }: Context): string {
   const { host, pid } = process;
   return JSON.stringify({ host, pid, since: toDate(process.unixMs()) });
@@ -38,9 +38,9 @@ export function putLabel(context: Context, name: string, lease: bigint): Operati
 }
 
 /**
- * Calls `send`, which sends a transaction, with the operations that write the label. If permission
- * is denied, calls `send` again without them, because the user may be permitted to write the
- * recipe's own keys but not the label's key.
+ * Passes the operations that write the label to `send`, which includes them in a transaction. If
+ * permission is denied, this function calls `send` again without these operations, because the user
+ * may be permitted to write the recipe's own keys but not the label's key.
  */
 export async function withLabel<T>(
   label: Operations,
@@ -57,7 +57,10 @@ export async function readIfPermitted(
   return (await operation.get(key).catch(ignoreReason('PERMISSION_DENIED')))?.kv;
 }
 
-/** @param owner the key of the client that holds `name` */
+/**
+ * Reads the label of the client that holds `name`, and returns a description of that client.
+ * @param owner the key that the client created in order to hold `name`
+ */
 export async function readHolder(
   operation: Operation,
   name: string,
@@ -75,7 +78,10 @@ export function isLabel(value: string): boolean {
   return parseLabel(value).pid !== undefined;
 }
 
-/** Parses a label. Returns an empty object if another program wrote the key. */
+/**
+ * Parses a label. Returns an empty object if the value is not a valid label, for example because
+ * another program wrote it.
+ */
 function parseLabel(value: string): Pick<Holder, 'host' | 'pid' | 'since'> {
   try {
     const { host, pid, since } = JSON.parse(value) as Record<string, unknown>;
@@ -88,8 +94,9 @@ function parseLabel(value: string): Pick<Holder, 'host' | 'pid' | 'since'> {
 }
 
 /**
- * Rethrows an error. A timeout error is first extended with the current holder, if there is one and
- * the cluster answers in time.
+ * Rethrows an error. If it is a timeout error, this function first looks up the current holder and
+ * adds the holder to the error. The error stays unchanged if there is no holder or the lookup
+ * fails.
  */
 export async function rethrowWithHolder(
   context: Context,

@@ -13,7 +13,7 @@ import {
   type Stored,
 } from './job-state.js';
 
-/* The policy of a job: what a replica does next. All times are milliseconds since 1970. */
+/* This file decides what a replica of a job does next. All times are milliseconds since 1970. */
 
 const DEFAULT_MAX_ATTEMPTS = 5;
 const DEFAULT_BACKOFF_MS = 10_000;
@@ -52,17 +52,24 @@ export type Schedule = (after: Date) => Date | null;
 /** The options of {@link Coordinator.job}. All replicas should use the same options. */
 export interface JobOptions {
   /**
-   * What happens to ticks that are due while earlier ones run, or while no replica runs. `queue`
-   * runs all of them, the oldest first. `latest` runs only the newest. Default: `queue`.
+   * Decides what happens to ticks that become due while earlier ticks are still running, or while
+   * no replica is up. With `queue`, all of these ticks are run, the oldest first. With `latest`,
+   * only the newest is run. Default: `queue`.
    */
   readonly overlap?: 'queue' | 'latest' | undefined;
-  /** How many ticks can run at once on all replicas together, at most 100. Default: 1. */
+  /**
+   * How many ticks can run at once, counted across all replicas. The maximum is 100. Default: 1.
+   */
   readonly concurrency?: number | undefined;
-  /** A tick is given up after this number of attempts. A crash counts as one. Default: 5. */
+  /**
+   * The job gives up on a tick after this number of attempts. An attempt also counts if its replica
+   * crashes. Default: 5.
+   */
   readonly maxAttempts?: number | undefined;
   /**
    * The backoff after the first failed attempt, in milliseconds. It doubles with each further
-   * failure, up to 10 minutes. A value above 10 minutes is used unchanged. Default: 10,000.
+   * failure, up to 10 minutes. If you set more than 10 minutes, the backoff stays at the value that
+   * you set. Default: 10,000.
    */
   readonly backoffMs?: number | undefined;
   /**
@@ -76,15 +83,17 @@ export interface JobOptions {
    */
   readonly catchUpWindowMs?: number | undefined;
   /**
-   * How long other replicas wait after the replica that runs a tick has died, in milliseconds.
-   * Default: 10,000.
+   * If a replica dies while it is running a tick, the other replicas consider the attempt failed
+   * after this many milliseconds. Default: 10,000.
    */
   readonly ttlMs?: number | undefined;
   /**
    * Receives the same errors as the coordinator's logger:
-   * - each failed attempt on this replica;
-   * - `COORDINATION_GAVE_UP` for ticks that are given up or skipped, on one of the replicas;
-   * - errors of the schedule function, and refusals by the cluster. For both, `tick` is undefined.
+   * - the error of each attempt that fails on this replica;
+   * - `COORDINATION_GAVE_UP` when the job gives up on ticks or skips them. Only one of the replicas
+   *   receives this error;
+   * - errors of the schedule function, and errors of requests that the cluster refuses. In these
+   *   two cases, `tick` is undefined.
    */
   readonly onError?: ((error: Error, tick: Date | undefined) => void) | undefined;
 }
@@ -127,7 +136,7 @@ type Position = Omit<Cursor, 'clusterId'>;
 /** The next action for a job, and the position of the job's cursor after that action. */
 export type Step = {
   readonly cursor: Position;
-  /** Set if the step concerns one tick. */
+  /** The tick that the step applies to. It is set only if the step applies to a single tick. */
   readonly tick?: number;
 } & (
   | { readonly kind: 'checkpoint' }
@@ -135,8 +144,8 @@ export type Step = {
   | { readonly kind: 'begin'; readonly tick: number }
   /**
    * Records `ticks` as failed, so that they are not attempted again. `what` is the phrase that
-   * names these ticks in the error message. If `tick` is not set, the step also removes the records
-   * of all ticks that have begun.
+   * names these ticks in the error message. After a restore, the optional field `tick` is not set,
+   * and the step then also removes the records of all ticks that have begun.
    */
   | {
       readonly kind: 'giveUp';
@@ -177,7 +186,10 @@ export function nextTick(schedule: Schedule, { lastTick, time }: Position): numb
   return tick > time ? tick : tickAfter(schedule, time);
 }
 
-/** The oldest ticks that have not begun, up to the time `until`. */
+/**
+ * Returns the ticks that are due by the time `until` and have not begun. It returns at most `limit`
+ * ticks, the oldest first.
+ */
 export function dueTicks(schedule: Schedule, cursor: Position, until: number, limit: number) {
   const ticks: number[] = [];
   let tick = nextTick(schedule, cursor);
@@ -239,16 +251,17 @@ export function clockDueAt(schedule: Schedule, state: JobState, self: string, no
   if (state.cursor === undefined) return Infinity;
   const waiting = nextTick(schedule, state.cursor);
   const tick = waiting > own.time ? waiting : tickAfter(schedule, own.time);
-  // Call the schedule once more, only to validate it. `tickAfter` throws if the schedule ignores
-  // its argument. Without this check, the ticks of such a schedule would never become due.
+  // Call the schedule once more, only to validate it. This call throws if the schedule computes
+  // ticks from the current time instead of from its argument. Without this check, the ticks of such
+  // a schedule would never become due.
   if (tick < Infinity) tickAfter(schedule, tick);
   return Math.min(tick, own.time + CHECKPOINT_MS);
 }
 
 /**
  * Returns the step to take after the cluster was restored from a backup. Some ticks may have run
- * after the backup was taken, and the cluster no longer knows which. The step therefore gives up
- * all ticks that could be affected.
+ * after the backup was taken, but the cluster has no record of these runs. The step therefore gives
+ * up on every tick that may have run.
  */
 export function restoreStep(
   { schedule }: Policy,
@@ -267,8 +280,10 @@ export function restoreStep(
 }
 
 /**
+ * Chooses the next step of a job.
  * @param time the time that the clocks of a majority of hosts have reached
- * @param isBackingOff whether a tick must still wait after its last attempt
+ * @param isBackingOff returns whether a tick must still wait before it is retried. Its argument is
+ *   the mod revision of the tick's record
  * @returns null if there is nothing to do
  */
 export function nextStep(

@@ -60,25 +60,35 @@ const MAX_BACKOFF_MS = 10 * 60_000;
 const SAME_REPLICA_BACKOFF_MS = 500;
 /** The wall clock can jump, so a replica reads it at least this often. */
 const MAX_SLEEP_MS = 60_000;
-/** A tick that has not begun after this time causes a warning. */
+/** A warning is logged if a tick has still not begun this long after its scheduled time. */
 const LATE_MS = 10_000;
 const LATE_WARNING_INTERVAL_MS = 60_000;
 /**
  * If `close()` interrupts an attempt, the tick is handed over to another replica, and the attempt
- * does not count. This constant limits such handovers per tick. Without a limit, work that crashes
- * its process would be retried forever if the process's crash handler calls `close()`.
+ * does not count toward `maxAttempts`. This constant limits the number of such handovers per tick.
+ * The limit is needed because an application may call `close()` from its crash handler. Work that
+ * always crashes the process would then be retried forever.
  */
 const MAX_FREE_HANDOVERS = 10;
 
-/** One attempt to do the work of a tick. Work that stops early must throw. */
+/**
+ * One attempt to do the work of a tick. If the work stops before it is complete, it must throw,
+ * because returning counts as success.
+ */
 export interface JobRun extends Claim {
   /** The scheduled time. It can be far in the past. */
   readonly tick: Date;
-  /** 1 for the first attempt. The first 10 attempts that `close()` interrupts do not count. */
+  /**
+   * The number of this attempt, starting at 1. An attempt that is interrupted by `close()` is not
+   * counted. This exception applies at most 10 times per tick.
+   */
   readonly attempt: number;
 }
 
-/** The loop of a replica: reads the keys of the job, and takes the step that the policy chooses. */
+/**
+ * Runs a job on one replica. In a loop, it reads the keys of the job and takes the step that the
+ * policy chooses.
+ */
 export class JobRunner extends Participant {
   readonly keys: JobKeys;
   /**
@@ -103,15 +113,16 @@ export class JobRunner extends Participant {
    */
   #aloneUntil: number | undefined;
   /**
-   * The time at which this replica noticed a restore, if it was the only host then. Ticks that are
-   * scheduled after this time cannot have run before the restore.
+   * The time at which this replica noticed that the cluster was restored. It is set only if no
+   * other host has published a clock reading. Ticks that are scheduled after this time cannot have
+   * run before the restore.
    */
   #restoreSeenAt: number | undefined;
   /** Aborting this controller wakes the loop if it is waiting for a change. */
   #woken = new AbortController();
   /**
-   * When `job()` was called, on the monotonic clock. It is needed only for a new job, and becomes
-   * undefined once this replica has seen the job's cursor.
+   * The time on the monotonic clock at which `job()` was called. It is needed only for a new job,
+   * and becomes undefined once this replica has seen the job's cursor.
    */
   #newSince: number | undefined;
 
@@ -149,9 +160,9 @@ export class JobRunner extends Participant {
       try {
         for (;;) await this.#round(operation, lease);
       } catch (thrown) {
-        // Withdraw the clock reading only if the schedule is faulty, not if the cluster refuses
-        // requests. Refusals affect all hosts, and if all hosts withdrew their readings, the first
-        // one to recover would find itself alone and trust its own clock.
+        // Withdraw the clock reading only if the schedule is faulty. Keep it if the cluster refuses
+        // requests, because that affects all hosts. If they all withdrew their readings, the first
+        // host to recover would see no other readings and would trust its own clock.
         if (hasCode(thrown, 'COORDINATION_BAD_ARGUMENT')) await withdrawClock(operation);
         throw thrown;
       }
@@ -160,8 +171,8 @@ export class JobRunner extends Participant {
     await Promise.race([
       Promise.all([...this.#attempts].map((attempt) => attempt.recorded)),
       new Promise<void>((resolve) => onAbort(lease.signal, resolve)),
-      // Do not wait forever if the cluster keeps refusing to record a result: give up one lease TTL
-      // after the work has ended.
+      // Do not wait forever if the cluster keeps refusing to record a result. After the work has
+      // ended, wait at most for the TTL of the lease.
       this.untilEnded().then(() => context.clock.sleep(lease.ttlMs, lease.signal)),
     ]);
     // If the lease was lost, revoke it only after the work has ended, so that other replicas do not
@@ -186,8 +197,9 @@ export class JobRunner extends Participant {
     const now = process.unixMs();
     const publishInMs = clockDueAt(policy.schedule, state, lease.id, now) - now;
     if (publishInMs <= 0) {
-      // A new job starts at the time of its first clock readings. Backdate them to the call of
-      // `job()`, so that a tick is not missed if it becomes due before the cluster answers.
+      // A new job starts at the time of its first clock readings. So for a new job, publish the
+      // time at which `job()` was called instead of the current time. Otherwise the job would miss
+      // a tick that became due while this replica was waiting for the cluster to answer.
       const ageMs = this.#newSince === undefined ? 0 : Math.ceil(clock.now() - this.#newSince);
       const time = now - ageMs;
       const stamp = JSON.stringify({ time, clusterId: state.clusterId, host: process.host });
@@ -205,8 +217,9 @@ export class JobRunner extends Participant {
     else this.#aloneUntil ??= clock.now() + ALONE_MS;
     const waitsUntil = this.#aloneUntil ?? -Infinity;
     const decidedAt = clock.now();
-    // Note when this replica first saw a restore, but only if there are no other hosts. With other
-    // hosts, the time that they agree on counts as the time of the restore.
+    // If there are no other hosts, remember the time at which this replica first noticed the
+    // restore. If there are other hosts, the time that the hosts agree on is used as the time of
+    // the restore.
     const isAloneAfterRestore = this.#aloneUntil !== undefined && this.#isRestored(state, now);
     this.#restoreSeenAt = isAloneAfterRestore ? (this.#restoreSeenAt ?? now) : undefined;
     const time = decidedAt < waitsUntil ? undefined : agreedTime(state, now);
@@ -287,8 +300,9 @@ export class JobRunner extends Participant {
     const step = nextStep(policy, state, time, isBackingOff);
     if (step?.kind !== 'begin') return step;
     // Do not begin the tick if this replica is at its concurrency limit or still has an attempt for
-    // the tick. The cluster's keys may not show such an attempt, because work from an earlier lease
-    // may still be stopping, or its result may still be in flight.
+    // the tick. Check this locally, because an attempt can outlive its run key: work that began
+    // under an earlier lease may still be stopping, or the write of its result may still be in
+    // flight.
     const attempts = [...this.#attempts];
     const isBusy = attempts.length >= policy.concurrency;
     return isBusy || attempts.some(({ tick }) => tick === step.tick) ? null : step;
@@ -383,12 +397,16 @@ export class JobRunner extends Participant {
   }
 
   /**
-   * Writes a step, unless another replica has changed the cursor or the step's tick since `state`
-   * was read. Closing the job does not interrupt the write. The write may already have counted an
-   * attempt, and this replica must learn of that in order to hand the tick over to another replica.
+   * Writes a step, unless another replica has changed the cursor or the record of the step's tick
+   * since `state` was read.
    *
-   * @param witnessKey a key that the transaction reads last. It shows which replica's write
-   *   succeeded, even if the client has repeated the request after a lost response
+   * Closing the job does not interrupt the write, because the cluster may already have applied it
+   * and counted a new attempt. In that case this replica needs the response, so that it can hand
+   * the tick over to another replica.
+   *
+   * @param witnessKey a key that the transaction reads as its last operation. The result of that
+   *   read shows which replica's write succeeded, even if the client has repeated the request after
+   *   a lost response
    */
   async #commit(lease: Lease, state: JobState, step: Step, writes: Operations, witnessKey: string) {
     const { context, keys } = this;
@@ -417,14 +435,18 @@ export class JobRunner extends Participant {
 class Attempt {
   /** Resolves when the work has ended or was abandoned. */
   readonly ended: Promise<Error | null>;
-  /** Resolves when the cluster has stored the result, or has refused to record a failure. */
+  /**
+   * Resolves when the cluster has stored the result of the attempt. If the attempt failed, the
+   * result is written only once, so this promise also resolves if the cluster refuses that write.
+   */
   readonly recorded: Promise<void>;
   readonly #runKey: string;
   readonly #tickKey: string;
   readonly #control = new WorkControl();
   /**
-   * The write that hands the tick over to another replica, and removes this attempt from the
-   * attempt count. It is set if the job is closed while the work runs.
+   * If the job is closed while the work is running, this field holds the promise of the handover
+   * write. That write hands the tick over to another replica, and subtracts this attempt from the
+   * tick's attempt count.
    */
   #handover: Promise<void> | undefined;
 
@@ -454,8 +476,8 @@ class Attempt {
     const control = this.#control;
     const tick = toDate(this.tick);
     const cleanUps = [
-      // Register the tick with the coordinator, so that the warning about work that outlasts
-      // `closeGraceMs` names this tick.
+      // Register the tick with the coordinator. If the work is still running after `closeGraceMs`,
+      // the coordinator can then name this tick in its warning.
       context.closing.waitFor(tickKey(`${name}/`, this.tick), lease.signal),
       onAbort(lease.signal, () => control.lose(lease.signal.reason)),
       onAbort(closed, () => {
@@ -487,8 +509,9 @@ class Attempt {
     const release = opTxn(ifCreatedAt(this.#runKey, token, opDelete(this.#runKey)));
     await this.#handover;
     if (error === null) {
-      // Record success even if the claim was lost. Work that blocks the event loop for too long
-      // always loses its lease, and would otherwise be repeated by one replica after another.
+      // Record success even if the claim was lost. If the work blocks the event loop for too long,
+      // every replica that runs it loses its lease. Ignoring such a success would make one replica
+      // after another repeat the tick.
       const failedKey = tickKey(job.keys.failed, this.tick);
       const success = [opDelete(this.#tickKey), opDelete(failedKey), release];
       // Keep the run key and retry until the success is recorded. Otherwise the tick would run
@@ -500,8 +523,8 @@ class Attempt {
   }
 
   /**
-   * Returns a transaction that updates the tick's record. It does not recreate the record if the
-   * tick is done or an operator has deleted its key.
+   * Returns a transaction that updates the tick's record. The transaction does nothing if the
+   * record has been deleted, either because the tick is done or because an operator removed it.
    */
   #update(attempts: number, handovers: number, error?: string): Txn {
     const isHandedOver = handovers > this.handovers;

@@ -26,19 +26,20 @@ import { RESERVED, RUN_KEYS } from './own-keys.js';
  */
 
 /**
- * If the revision has grown by more than this per millisecond, the cluster must have been restored.
- * The threshold lies between the two cases: a restore raises the revision as if there had been 100
- * writes per millisecond, while a busy cluster reaches only about 25.
+ * The cluster must have been restored if its revision has grown faster than this number of writes
+ * per millisecond can explain. A busy cluster reaches only about 25 writes per millisecond, whereas
+ * a restore raises the revision as if there had been 100.
  */
 const MAX_WRITES_PER_MS = 50;
 const CLOCK_TOLERANCE_MS = 2_000;
 /**
- * The amount by which a restore raises the revision if the member's clock is too far behind to
- * derive the revision from the time. etcd's documentation suggests the same amount.
+ * A restore normally derives the new revision from the current time. If the member's clock is too
+ * far behind for that, the restore raises the revision by this amount instead. etcd's documentation
+ * suggests the same amount.
  */
 const RESTORE_BUMP = 1_000_000_000;
 
-/** A time in milliseconds since 1970, and the cluster in which it was written. */
+/** A time in milliseconds since 1970, and the ID of the cluster that stored this time. */
 interface Stamp {
   readonly time: number;
   readonly clusterId: string;
@@ -56,9 +57,15 @@ export interface Cursor extends Stamp {
 /** A tick that has begun, or was given up. */
 interface TickRecord {
   readonly attempts: number;
-  /** The number of attempts that `close()` handed over. They are not counted in `attempts`. */
+  /**
+   * The number of attempts that `close()` interrupted, handing the tick over to another replica.
+   * These attempts are not counted in `attempts`.
+   */
   readonly handovers?: number | undefined;
-  /** Whether the last attempt was handed over. If so, its missing result does not mean a crash. */
+  /**
+   * Whether the last attempt ended with a handover. Such an attempt reports no result, but that
+   * does not mean that its replica crashed.
+   */
   readonly isHandedOver?: boolean | undefined;
   /** The lease of the replica that has written the record. */
   readonly writer: string;
@@ -68,7 +75,10 @@ interface TickRecord {
 
 export type Stored<T> = T & Pick<KeyValue, 'createRevision' | 'modRevision'>;
 
-/** The active keys at one revision. Ticks are in milliseconds since 1970, the oldest first. */
+/**
+ * The contents of a job's keys below `active/`, read at one revision. The maps `ticks` and `runs`
+ * are keyed by the tick's time in milliseconds since 1970, and begin with the oldest tick.
+ */
 export interface JobState {
   readonly revision: number;
   readonly clusterId: string;
@@ -103,8 +113,8 @@ export async function readState(operation: Operation, keys: JobKeys): Promise<Jo
   const cursor = kvs.find((kv) => kv.key.toString() === keys.cursor);
   const clocks = new Map<string, Stored<Reading>>();
   for (const kv of kvs) {
-    // A restore changes lease IDs. Ignore a clock reading if the lease ID in its key differs from
-    // the key's actual lease, because it does not belong to a live replica.
+    // A restore changes lease IDs. If the lease ID in the name of a key differs from the lease that
+    // the key is attached to, the clock reading does not belong to a live replica and is ignored.
     const id = formatPaddedId(kv.lease);
     if (kv.key.toString() === keys.clocks + id) clocks.set(id, parse(kv, READING));
   }

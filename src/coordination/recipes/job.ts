@@ -63,7 +63,7 @@ export class Job implements AsyncDisposable {
     this.#runner = new JobRunner(context, name, work, toPolicy(schedule, options));
   }
 
-  /** Reads the ticks that are pending or have failed, on all replicas together. */
+  /** Reads the pending and failed ticks of the whole job, not only those of this replica. */
   async status(call: Call = {}): Promise<JobStatus> {
     checkCall('status', {}, call);
     const { context, keys, policy } = this.#runner;
@@ -84,8 +84,9 @@ export class Job implements AsyncDisposable {
   }
 
   /**
-   * Makes a past tick pending again and resets its attempt count. The tick may have been given up,
-   * skipped or completed. Does not wait for the work, and has no effect on a tick that is pending.
+   * Makes a past tick pending again and resets its attempt count. This works for ticks that were
+   * given up, skipped or completed, and has no effect on a tick that is already pending. The call
+   * does not wait for the tick to run.
    *
    * @throws {@link CoordinationError} `COORDINATION_BAD_ARGUMENT` for a tick that the job has not
    *   reached yet, and for a time that is neither on the schedule nor a failed tick
@@ -101,8 +102,9 @@ export class Job implements AsyncDisposable {
         throw badArgument(`job ${name} has not reached tick ${formatTime(time)} yet`);
       }
       const isKnown = ticks.has(time) || (await readFailed(operation, keys)).has(time);
-      // Check the time against the schedule only if the cluster has no record of this tick. With a
-      // schedule that adds an interval to its argument, even a real tick would fail the check.
+      // Check the time against the schedule only if the cluster has no record of this tick. If the
+      // schedule is a function that just adds an interval to the time it is given, even a real tick
+      // would fail the check.
       if (!isKnown && tickAfter(policy.schedule, time - 1) !== time) {
         throw badArgument(
           `${formatTime(time)} is not on the schedule of job ${name}: ` +
@@ -115,7 +117,10 @@ export class Job implements AsyncDisposable {
     });
   }
 
-  /** Aborts this replica's runs and waits for them to end. Other replicas complete the ticks. */
+  /**
+   * Aborts the work that this replica is running for the job, and waits for it to end. Other
+   * replicas take over the interrupted ticks.
+   */
   close(): Promise<void> {
     return this.#runner.close();
   }

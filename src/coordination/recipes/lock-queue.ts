@@ -4,9 +4,9 @@ import type { Bytes, GetRequestOptions, KeyValue, Txn, TxnResponse } from '../..
 import { ifCreatedAt, isCreatedAt, type KeySelector, prefixRange } from '../values.js';
 
 /*
- * etcd's recipe for locks and elections: each client creates a key with its lease below a common
- * prefix. The keys form a queue, ordered by create revision. A key leaves the queue when it is
- * deleted or its lease expires.
+ * etcd's recipe for locks and elections: each client creates a key below a common prefix and
+ * attaches it to the client's lease. The keys form a queue, ordered by create revision. A key
+ * leaves the queue when it is deleted or its lease expires.
  *
  * This file has two users: the coordinator's recipes, which send their requests through a client,
  * and the server's Lock and Election services, which run inside a member.
@@ -22,9 +22,11 @@ export interface QueueStore {
   readonly isUpToDate: boolean;
   txn(txn: Txn): Promise<TxnResponse>;
   /**
-   * Returns the keys that block a key with this create revision, newest first. If a store omits
-   * this method, every older key with the prefix counts as blocking, as in etcd.
-   * @param found older keys with the prefix, at most as many as there are permits
+   * Returns the keys that a client must wait for, newest first. `createRevision` is the create
+   * revision of the client's own key. If a store omits this method, the client waits for every
+   * older key with the queue's prefix, as in etcd.
+   * @param found the older keys with that prefix that the caller has already read. The caller reads
+   *   at most as many keys as the lock has permits.
    */
   blockers?(found: readonly KeyValue[], createRevision: number): Promise<readonly KeyValue[]>;
   /**
@@ -42,15 +44,15 @@ export interface QueueStore {
 export interface QueueRules {
   /** Keys are `<prefix><lease id in hexadecimal>`. */
   readonly prefix: Bytes;
-  /** A client waits for older keys with this prefix ... */
+  /** A client waits for the keys that have this prefix and are older than its own key. */
   readonly blockedBy: Bytes;
-  /** ... until fewer than this number remain. */
+  /** The client owns the lock once fewer than this number of older keys remain. */
   readonly permits: number;
 }
 
 /**
- * The rules for locks and elections, which have one owner. They use the same keys as etcd's
- * services, etcdctl and Go's `concurrency` package.
+ * Returns the rules for a lock or an election, each of which has only one owner at a time. These
+ * rules use the same keys as etcd's services, etcdctl and Go's `concurrency` package.
  */
 export function exclusive(name: Bytes): QueueRules {
   const prefix = Buffer.concat([toBuffer(name), Buffer.from('/')]);
@@ -61,7 +63,10 @@ export function exclusive(name: Bytes): QueueRules {
 export interface QueuedKey {
   readonly key: Buffer;
   readonly createRevision: number;
-  /** The key that preceded this one in the queue when it was created, if `enqueue` has read it. */
+  /**
+   * The key that was directly ahead in the queue when `enqueue` created this one. It is undefined
+   * if there was no such key, or if `enqueue` did not read it.
+   */
   readonly previous?: KeyValue | undefined;
 }
 
@@ -69,7 +74,7 @@ export interface QueuedKey {
 export interface QueuePosition extends QueuedKey {
   readonly isOwner: boolean;
   readonly revision: number;
-  /** The key if it already existed, or null if `enqueue` created it. */
+  /** The stored key-value pair if the key already existed, or null if `enqueue` created it. */
   readonly found: KeyValue | null;
 }
 
@@ -82,8 +87,8 @@ export function keyIn({ prefix }: QueueRules, lease: bigint): Buffer {
 }
 
 /**
- * Creates the key at the end of the queue, or finds it if it exists, so that a repeated call is
- * safe.
+ * Creates the key for `lease` at the end of the queue and returns its position. If the key already
+ * exists, it keeps its place, so it is safe to repeat the call.
  * @param also operations to execute in the transaction that creates the key
  */
 export async function enqueue(
@@ -98,8 +103,8 @@ export async function enqueue(
   // new one matters. Read that key here, so that `waitForOwnership` needs one request less.
   const readsPrevious = rule.permits === 1 && !store.blockers;
   const oldest = readKeys(rule, { sortOrder: 'ASCEND', limit: rule.permits });
-  // The two newest keys are the key just created and its predecessor, provided that the operations
-  // in `also` run after this read.
+  // The two newest keys are the key just created and its predecessor. This is only certain if the
+  // transaction reads them before it runs the operations in `also`.
   const neighbours = readsPrevious ? readKeys(rule, { sortOrder: 'DESCEND', limit: 2 }) : oldest;
   const { header, succeeded, responses } = await store.txn({
     compare: [isCreatedAt(key, 0)],
@@ -118,7 +123,8 @@ export async function enqueue(
 
 /**
  * Waits until the key owns the lock. Returns a revision at which the key was the owner, or null if
- * the key was deleted meanwhile. With one permit, it watches only the previous key in the queue.
+ * the key was deleted meanwhile. If the lock has only one permit, this function watches only the
+ * previous key in the queue.
  */
 export async function waitForOwnership(
   store: QueueStore,

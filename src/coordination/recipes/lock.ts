@@ -29,8 +29,8 @@ import { supervise } from './work.js';
 /*
  * Locks, semaphores and read-write locks. Locks use the same keys as etcd's Lock service, etcdctl
  * and Go's `concurrency` package, and read-write locks use the same keys as the recipe of etcd's Go
- * client, so that different clients can share a lock. Those clients wait for every older key below
- * `<name>/`, whereas this implementation waits only for keys that belong to the same lock.
+ * client. So a lock can be shared with those implementations. One difference is that they wait for
+ * every older key below `<name>/`, whereas this one waits only for keys of the same lock.
  */
 
 /** The options of {@link Coordinator.tryLock}. `signal` has no effect once the lock is acquired. */
@@ -70,11 +70,11 @@ interface Wanted {
   /** The key of the client is `<queue>/<lease id>`. */
   readonly queue: string;
   readonly value: Bytes;
-  /** The client waits for older keys among these ... */
+  /** The client waits for the keys that match this description and are older than its own key. */
   readonly blockers: OwnKeys;
-  /** ... until fewer than this number remain. */
+  /** The client owns the lock once fewer than this number of older keys remain. */
   readonly permits: number;
-  /** Once the lock is acquired, this signal also aborts `Lock.signal`. */
+  /** If this signal fires after the lock has been acquired, `Lock.signal` fires too. */
   readonly stop?: AbortSignal | undefined;
 }
 
@@ -83,11 +83,17 @@ export function exclusiveLock(name: string): Wanted {
   return { kind: 'lock', name, queue: name, value, blockers: candidateKeys(name), permits: 1 };
 }
 
-/** An owned lock. Not reentrant: a second `lock` in the same process waits for the first. */
+/**
+ * A lock that has been acquired. Locks are not reentrant: a second call of `lock` with the same
+ * name waits until this lock is released, even if the call comes from the same process.
+ */
 export class Lock implements AsyncDisposable {
-  /** The name under which it was acquired. */
+  /** The name under which the lock was acquired. */
   readonly name: string;
-  /** The key that stands for this owner, in the namespace in which the lock was acquired. */
+  /**
+   * The key that represents this owner. It is relative to the namespace in which the lock was
+   * acquired.
+   */
   readonly key: string;
   /**
    * The fencing token. It is greater than the token of every earlier owner. A resource that the
@@ -140,9 +146,9 @@ export class Lock implements AsyncDisposable {
   }
 
   /**
-   * Fires when the work under the lock must stop. The reason is `COORDINATION_LEASE_LOST` if the
-   * lock is lost or released, or its lease may expire soon. It is `COORDINATION_CLOSED` if the
-   * coordinator is closing and waits for the lock to be released.
+   * Fires when the work that the lock protects must stop. The reason is `COORDINATION_LEASE_LOST`
+   * if the lock was lost or released, or if its lease may expire soon. The reason is
+   * `COORDINATION_CLOSED` if the coordinator is closing and is waiting for the lock to be released.
    */
   get signal(): AbortSignal {
     // Read the lease's signal for its side effect: the getter checks whether the lease's deadline
@@ -151,7 +157,10 @@ export class Lock implements AsyncDisposable {
     return this.#stop.signal;
   }
 
-  /** See {@link Lease.throwIfLost}. Does not throw during the grace period of `close()`. */
+  /**
+   * See {@link Lease.throwIfLost}. Unlike `signal`, this method does not react to the start of the
+   * coordinator's `close()`: during the grace period, the lock is still held.
+   */
   throwIfLost(): void {
     this.lease.throwIfLost();
   }
@@ -182,7 +191,8 @@ export class Lock implements AsyncDisposable {
 }
 
 /**
- * Checks the arguments of a public method and calls `acquire`. A timeout error names the holder.
+ * Checks the arguments of a public method and calls `acquire`. If the wait times out, the error
+ * says who holds the lock.
  */
 export async function lock(
   context: Context,
@@ -255,7 +265,10 @@ export class Semaphore {
   }
 }
 
-/** Readers wait for earlier writers, writers wait for all earlier clients. */
+/**
+ * A lock for many readers or one writer. A reader waits for all earlier writers, and a writer waits
+ * for all earlier readers and writers.
+ */
 export class ReadWriteLock {
   /** @internal */
   constructor(
@@ -265,13 +278,16 @@ export class ReadWriteLock {
     checkCall('readWriteLock', { name });
   }
 
-  /** Acquires the lock together with other readers, like {@link Coordinator.lock}. */
+  /**
+   * Acquires the lock in shared mode, for reading. Other readers can hold it at the same time. In
+   * other respects, this works like {@link Coordinator.lock}.
+   */
   read(options?: LockOptions): Promise<Lock> {
     const writers = { prefix: `${this.name}/write/`, matches: isReaderOrWriter };
     return this.#acquire('read', writers, options);
   }
 
-  /** Acquires the lock alone, like {@link Coordinator.lock}. */
+  /** Acquires the lock exclusively, for writing. This works like {@link Coordinator.lock}. */
   write(options?: LockOptions): Promise<Lock> {
     return this.#acquire('write', readWriteKeys(this.name), options);
   }
@@ -293,19 +309,20 @@ function readWriteKeys(name: string): OwnKeys {
 }
 
 function isReaderOrWriter(id: string, { lease, value }: KeyValue): boolean {
-  // A key with any other value belongs to a plain lock or an election, not to a read-write lock.
+  // The keys of a read-write lock have either an empty value or READ_WRITE_LOCK_VALUE. A key with
+  // any other value belongs to a plain lock or an election.
   if (value.length > 0 && value.toString() !== READ_WRITE_LOCK_VALUE) return false;
   return namesLease(id, lease) || (lease !== 0n && GO_TIME.test(id));
 }
 
-/** The keys of all kinds of lock with this name, and of its election. */
+/** Describes the keys of any lock, semaphore, read-write lock or election with this name. */
 export function anyLockKeys(name: string): OwnKeys {
   const plain = candidateKeys(name);
   const shared = readWriteKeys(name);
   return { ...plain, matches: (...key) => plain.matches(...key) || shared.matches(...key) };
 }
 
-/** The client with the oldest of these keys. */
+/** Returns the holder of the lock, which is the client that created the oldest of `keys`. */
 export async function lockHolder(operation: Operation, keys: OwnKeys): Promise<Holder | undefined> {
   const [owner] = (await readOldest(operation.context.client, keys, 1, operation.request)).kvs;
   if (owner === undefined) return undefined;
@@ -313,9 +330,9 @@ export async function lockHolder(operation: Operation, keys: OwnKeys): Promise<H
 }
 
 /**
- * Grants a lease, creates a key with it, and waits until the key is the oldest. If the lease is
- * lost during the wait, it starts again at the end of the queue. If the lock cannot be acquired, it
- * deletes the key.
+ * Grants a lease, creates a key that is attached to it, and waits until that key owns the lock. If
+ * the lease is lost during the wait, this function starts again at the end of the queue. If the
+ * lock cannot be acquired, this function deletes the key.
  */
 export async function acquire(
   context: Context,
@@ -346,8 +363,8 @@ export async function acquire(
 }
 
 /**
- * Creates the key and waits until it owns the lock. Returns the key's position, with a revision at
- * which it was the owner.
+ * Creates the client's key in the queue and waits until the key owns the lock. In the returned
+ * position, `revision` is a revision at which the key was the owner.
  */
 async function waitInQueue(
   context: Context,
@@ -369,8 +386,8 @@ async function waitInQueue(
     signal,
   );
   if (revision === null) throw leaseLost(`key ${key.toString()} was deleted`);
-  // Update the label, which still has the time at which the wait began. The owner does not wait for
-  // this write, and does not depend on it.
+  // Update the time in the owner's label (see holder.ts), which still shows when the wait began.
+  // The owner does not wait for this write, and does not depend on it.
   const relabel = ifCreatedAt(key, createRevision, ...putLabel(context, queue, leaseId));
   context.client.txn(relabel, { signal }).catch(() => undefined);
   return { ...position, revision };
@@ -386,10 +403,12 @@ function queueStore(operation: Operation, { blockers, permits }: Wanted): QueueS
       if (found.length < permits) {
         return (await ownAmong(client, blockers, found, operation.request)).reverse();
       }
-      // With one permit, it is enough to know the newest older key of this lock. With several
-      // permits, all older keys must be read, because the release of any of them can make room.
+      // If the lock has one permit, the client only needs to know which key of the lock is directly
+      // ahead of its own. If it has several permits, all older keys must be read, because the
+      // deletion of any of them can free a permit.
       if (permits === 1 && found.every((kv) => isOwn(blockers, kv))) return found;
-      // Older keys can only disappear, so it is safe to read at a later revision than `found`.
+      // This scan may see a later revision than the one at which `found` was read. That is safe,
+      // because older keys can disappear in the meantime, but none can be added.
       const { kvs } = await scanOldest(client, blockers, Infinity, operation.request);
       return kvs.filter((kv) => kv.createRevision < createRevision).reverse();
     },

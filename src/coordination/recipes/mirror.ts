@@ -28,13 +28,13 @@ export interface MirrorOptions extends Call {
   readonly onUnreadable?: ((error: CoordinationError, key: string) => void) | undefined;
   /**
    * The map counts as stale when it may be missing a write that is more than this many milliseconds
-   * old. To find out, the map sends four small reads in each such period. `Infinity` turns the
-   * checks off. Default: 10,000.
+   * old. To check whether it is up to date, the map sends four small read requests per
+   * `staleAfterMs`. `Infinity` turns the checks off. Default: 10,000.
    */
   readonly staleAfterMs?: number | undefined;
   /**
-   * Called when {@link LiveMap.isStale} changes while the map is open. Default: logs a warning
-   * when it becomes true.
+   * Called when {@link LiveMap.isStale} changes while the map is open. Default: logs a warning when
+   * the map becomes stale.
    */
   readonly onStale?: ((isStale: boolean) => void) | undefined;
 }
@@ -65,7 +65,10 @@ export async function mirror<T>(
   }
 }
 
-/** The entries that the codec accepts, and the errors for the keys that it rejects. */
+/**
+ * The content of a mirror: an entry for each key whose value the codec accepts, and an error for
+ * each key whose value it rejects.
+ */
 class Content<T> {
   readonly entries = new Map<string, Entry<T>>();
   readonly unreadable = new Map<string, CoordinationError>();
@@ -87,7 +90,7 @@ class Content<T> {
   }
 }
 
-/** A copy of all keys with a prefix, which is updated continuously. */
+/** A continuously updated copy of all keys that have a given prefix. */
 export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
   readonly #context: Context;
   readonly #codec: Decoder<T>;
@@ -99,7 +102,7 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
   readonly #listeners = new Set<(event: ChangeEvent<T>) => void>();
   readonly #following: Promise<void>;
   #content = new Content<T>();
-  /** An incomplete snapshot. Replaces `#content` when it is complete. */
+  /** The snapshot that is being loaded. Once it is complete, it replaces `#content`. */
   #incoming: Content<T> | null = new Content();
   #revision = 0;
   #watcher: Watcher | null = null;
@@ -156,7 +159,7 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
     return this.#over.signal;
   }
 
-  /** The keys that the map does not contain, because the codec rejects their values. */
+  /** The keys that are left out of the map because the codec rejects their values. */
   get unreadable(): ReadonlyMap<string, CoordinationError> {
     return this.#content.unreadable;
   }
@@ -167,7 +170,8 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
   }
 
   /**
-   * The value of a key. Keys include the prefix of `mirror`, but not the prefix of the namespace.
+   * Returns the value of a key. `key` must include the prefix that was passed to `mirror`, but not
+   * the prefix of the namespace.
    */
   get(key: string): T | undefined {
     return this.#content.entries.get(key)?.value;
@@ -232,7 +236,8 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
         if (operation.leftMs <= 0) {
           throw timedOut(`the mirror has not reached revision ${revision} within ${timeoutMs} ms`);
         }
-        // If no key changes, only a progress notification reports the new revision.
+        // If none of the watched keys changes, the map can learn the new revision only from a
+        // progress notification.
         this.#watcher?.requestProgress();
         const waitMs = Math.min(backoffMs(PROGRESS_BACKOFF, requests), operation.leftMs);
         await this.#changed.waitUntil(isReached, clock, waitMs, operation.signal);
@@ -328,8 +333,8 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
   }
 
   /**
-   * Applies all events of a response before it calls the listeners, so that they never see part of
-   * a revision.
+   * Applies all events of a watch response and only then calls the listeners, so that a listener
+   * never sees a partly applied revision.
    */
   #apply({ header, events: raw }: WatchResponse): void {
     const { entries, unreadable } = this.#content;

@@ -22,9 +22,10 @@ import { type Claim, createClaim, supervise } from './work.js';
  *   absent ── a client claims it ──▶ `running` ── work returns ──▶ `done` ── keepMs ──▶ absent
  *                                        └── work throws, or the lease expires ──▶ absent
  *
- * `running` is attached to the lease of the client that runs the work. `done`, called the record,
- * is attached to a lease that it shares with other records of the same coordinator. Each new record
- * renews that lease, until the lease's sharing period ends.
+ * While its value is `running`, the key is called the claim, and is attached to the lease of the
+ * client that runs the work. Once its value is `done`, the key is called the record. Records that
+ * the same coordinator writes share a lease, which is renewed for each new record. A lease is given
+ * to new records only for a limited time, called its sharing period.
  */
 
 const RUNNING = 'running';
@@ -41,11 +42,14 @@ const MAX_KEEP_MS = 9e12;
  */
 const SHARING_FRACTION = 0.05;
 /**
- * The number of records per lease is limited because an expiring lease deletes all its keys at
- * once, which delays other requests.
+ * The maximum number of records that share a lease. The limit exists because an expiring lease
+ * deletes all its keys at once, which delays other requests.
  */
 const MAX_RECORDS_PER_LEASE = 5_000;
-/** The delay before a retry after the cluster has refused a record or its lease. */
+/**
+ * How long to wait before trying again when the cluster has refused to store a record or to grant
+ * the record's lease.
+ */
 const RETRY_DELAY_MS = 1_000;
 
 /** The options of {@link Coordinator.once}. `signal` has no effect after the work has begun. */
@@ -57,13 +61,13 @@ export interface OnceOptions extends Call {
    */
   readonly keepMs?: number | undefined;
   /**
-   * How long other clients wait after the client that runs the work has died, in milliseconds. The
-   * work itself can take any time. Default: 10,000.
+   * If the client that runs the work dies, other clients wait this many milliseconds before one of
+   * them takes over. This does not limit how long the work itself may take. Default: 10,000.
    */
   readonly ttlMs?: number | undefined;
   /**
-   * How long to wait for another client that runs the work before failing with
-   * `COORDINATION_TIMEOUT`, in milliseconds. Default: no limit.
+   * If another client is running the work, this call waits at most this many milliseconds for it,
+   * and then fails with `COORDINATION_TIMEOUT`. Default: no limit.
    */
   readonly waitMs?: number | undefined;
 }
@@ -125,7 +129,7 @@ export async function once<R>(
   }
 }
 
-/** The client that runs the work of this key. */
+/** Returns the client that has claimed `key` and is running the work, if there is one. */
 export async function claimHolder(operation: Operation, key: string): Promise<Holder | undefined> {
   const kv = await readIfPermitted(operation, key);
   const isClaim = kv !== undefined && kv.lease !== 0n && kv.value.toString() === RUNNING;
@@ -264,19 +268,20 @@ async function keepRecordLease(context: Context, claimed: Claimed, keepMs: numbe
       await secure(current);
       claimed.recordLease = current;
     } catch {
-      // Fall back to the previous lease. If that fails too, `recordAsDone` tries again later, and
-      // reports the error if it also fails.
+      // Keep using the previous lease, and try to renew it. If that fails too, ignore the error:
+      // `recordAsDone` makes another attempt later and reports any failure.
       await secure(claimed.recordLease).catch(() => undefined);
     }
   }
 }
 
 /**
- * Replaces the claim with the record. If the cluster is unavailable or full, it keeps trying,
- * because giving up would make a waiting client repeat the work.
+ * Marks the work as done by replacing the claim with the record. If the cluster is unavailable or
+ * out of space, this function keeps trying, because giving up would make a waiting client repeat
+ * the work.
  *
- * @returns whether the claim still existed when the record was written, which shows that no other
- *   client has begun the work
+ * @returns whether the claim still existed when the record was written. If it did, no other client
+ *   can have begun the work.
  */
 async function recordAsDone(
   context: Context,

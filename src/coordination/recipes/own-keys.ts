@@ -7,26 +7,34 @@ import type { Bytes, CallOptions, GetResponse, KeyValue } from '../../client/typ
  * Locks, elections and queues keep their keys below `<name>/`, as etcd's recipes do. The same
  * prefix can also contain application data, and the keys of recipes with longer names such as
  * `<name>/x`. A recipe recognises its own keys by their form, and ignores the others. Jobs and
- * assignments share no keys with other clients, so their keys are below a reserved prefix.
+ * assignments need not be compatible with other etcd clients, so they keep their keys below a
+ * reserved prefix.
  */
 
 export const RESERVED = '/@raftkv/';
-/** The keys that show who owns an item of `assign`, and who runs a tick of a job. */
+/**
+ * The keys below `<name><ITEM_KEYS>` show which replica owns each item of `assign`. The keys below
+ * `<name><RUN_KEYS>` show which replica is running each tick of a job.
+ */
 export const ITEM_KEYS = `${RESERVED}assign/items/`;
 export const RUN_KEYS = `${RESERVED}job/active/runs/`;
 
-/** The value of a key of `once` whose work is done. */
+/** The value that `once` writes to its key when the work is done. */
 export const DONE = 'done';
-/** Matches all lease IDs that raftkv chooses, and almost all that etcd and raftkv 0.2.0 choose. */
+/**
+ * Matches every lease ID that the current version of raftkv generates, and almost every lease ID
+ * that etcd or raftkv 0.2.0 generates.
+ */
 const CHOSEN_LEASE_ID = /^[1-9a-f][0-9a-f]{13,15}$/;
 /** Matches any lease ID, formatted as by Go's %x. */
 const ANY_LEASE_ID = /^-?[1-9a-f][0-9a-f]{0,15}$/;
 const CONCURRENT_READS = 32;
 
 /**
- * The read-write lock `x` has keys of the same form as the locks `x/read` and `x/write`. These
- * values tell them apart. Go's recipe and raftkv 0.2.0 write neither value, so their keys count for
- * both kinds of lock.
+ * The keys of a read-write lock named `x` have the same form as the keys of plain locks named
+ * `x/read` and `x/write`. To tell them apart, each kind of lock stores one of these two values in
+ * its keys. The recipe of etcd's Go client and raftkv 0.2.0 write neither value, so their keys are
+ * treated as belonging to both kinds of lock.
  */
 export const READ_WRITE_LOCK_VALUE = '@raftkv/read-write-lock';
 export const PLAIN_LOCK_VALUE = '@raftkv/lock';
@@ -39,12 +47,15 @@ export function endsLikeMode(name: string): boolean {
   return /(^|\/)(read|write)$/.test(name);
 }
 
-/** The keys of a recipe. */
+/** Describes which keys belong to a recipe. */
 export interface OwnKeys {
   readonly prefix: Bytes;
   /** @param suffix the key without the prefix */
   readonly matches: (suffix: string, kv: KeyValue) => boolean;
-  /** Whether the keys can include election leaders, which may have changed their lease. */
+  /**
+   * Whether one of the keys may belong to an election leader. A leader may have attached its key to
+   * a different lease since creating it.
+   */
   readonly hasLeaders?: boolean;
 }
 
@@ -61,8 +72,8 @@ export function isOwn(keys: OwnKeys, kv: KeyValue): boolean {
 }
 
 /**
- * Whether the suffix is the ID of the key's own lease. The ID may be hexadecimal, or decimal as the
- * npm package `etcd3` writes it.
+ * Whether `suffix` is the ID of `lease`, the lease that the key is attached to. The ID may be
+ * written in hexadecimal or in decimal. The npm package `etcd3` uses decimal.
  */
 export function namesLease(suffix: string, lease: bigint): boolean {
   return lease !== 0n && (suffix === lease.toString(16) || suffix === lease.toString());
@@ -70,7 +81,8 @@ export function namesLease(suffix: string, lease: bigint): boolean {
 
 /**
  * Returns the recipe's keys among `kvs`, oldest first. If a key may belong to an election leader
- * that has changed its lease, this reads the key's first version to decide.
+ * that has changed its lease, this function reads the key's first version to decide whether the key
+ * belongs to the recipe.
  */
 export async function ownAmong(
   client: Client,
@@ -102,9 +114,9 @@ function mayHaveChangedLease(keys: OwnKeys, kv: KeyValue): boolean {
 }
 
 /**
- * Whether the key belonged to the recipe when it was created. If that revision was compacted, this
- * guesses from the last part of the key: a leader's key ends in a long lease ID, unlike application
- * data such as `user/1`.
+ * Whether the key belonged to the recipe at its create revision. If that revision has been
+ * compacted, this function guesses from the last part of the key: a leader's key ends in a long
+ * lease ID, unlike an application's key such as `user/1`.
  */
 async function wasCreatedAsOwn(client: Client, keys: OwnKeys, kv: KeyValue, call?: CallOptions) {
   const read = await client
@@ -126,8 +138,9 @@ export function candidateKeys(name: string): OwnKeys {
 }
 
 /**
- * Reads up to `limit` of the recipe's oldest keys, and at least one if there is any. This takes one
- * request, unless unrelated keys with the prefix are older.
+ * Reads the recipe's oldest keys, up to `limit` of them. The result may be incomplete, but it is
+ * empty only if the recipe has no keys. One request is enough, unless the oldest keys with the
+ * prefix do not belong to the recipe.
  */
 export async function readOldest(
   client: Client,
@@ -143,7 +156,10 @@ export async function readOldest(
   return scanOldest(client, keys, limit, call);
 }
 
-/** Reads all keys with the prefix in pages, and returns the `limit` oldest of the recipe's keys. */
+/**
+ * Reads all keys with the prefix, page by page, and returns the oldest ones that belong to the
+ * recipe, up to `limit` of them.
+ */
 export async function scanOldest(
   client: Client,
   keys: OwnKeys,

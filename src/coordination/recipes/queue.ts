@@ -38,7 +38,10 @@ export class Queue<out T, in Input = T> {
     checkCall('queue', { name });
   }
 
-  /** Appends an item. After an error with `maybeApplied`, the item may have been added anyway. */
+  /**
+   * Appends an item. If the call fails with an error whose `maybeApplied` is true, the item may
+   * have been added anyway.
+   */
   async add(item: Input, call: Call = {}): Promise<void> {
     checkCall('add', {}, call);
     const { random } = this.context;
@@ -50,8 +53,9 @@ export class Queue<out T, in Input = T> {
   }
 
   /**
-   * Waits for an item. Rejects with COORDINATION_TIMEOUT after `waitMs`. After an error with
-   * `maybeApplied`, an item may be lost.
+   * Removes the oldest item and returns it, waiting for one if the queue is empty. Rejects with
+   * COORDINATION_TIMEOUT after `waitMs`. If the call fails with an error whose `maybeApplied` is
+   * true, an item may have been removed without being delivered.
    */
   async take(options: WaitOptions = {}): Promise<T> {
     checkOptions('take', options, WAIT);
@@ -78,8 +82,9 @@ export class Queue<out T, in Input = T> {
   }
 
   /**
-   * Deletes the item, unless another client did. The caller's signal does not abort this request,
-   * because the item could be deleted without being delivered.
+   * Deletes the item, unless another client has already taken it. The caller's signal does not
+   * abort this request, because an aborted request could still delete the item, which would then
+   * never be delivered.
    */
   async #tryToTake(
     { key, createRevision }: KeyValue,

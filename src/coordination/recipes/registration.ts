@@ -10,7 +10,10 @@ import type { Call, Key } from '../types.js';
 import { type Encoder, encodeValue, isModifiedAt, keyText } from '../values.js';
 import { untilEvent } from './watch.js';
 
-/** The delay before `update` retries while the key is being registered again. */
+/**
+ * If the lease is gone, `update` must wait until the key has been registered again with a new
+ * lease. This is the delay between its attempts.
+ */
 const RETRY_DELAY_MS = 100;
 
 /** The options of {@link Coordinator.register}. */
@@ -72,8 +75,9 @@ export class Registration<in T = string> implements AsyncDisposable {
    */
   readonly #ownLeases = new Set<bigint>();
   /**
-   * The revision of this registration's latest write. A key that has not been modified since then
-   * counts as ours even if its lease is unknown, because a restore changes lease IDs.
+   * The revision of this registration's latest write. If the key has not been modified since then,
+   * it still belongs to this registration, even if its lease is not in `#ownLeases`. That can
+   * happen because a restore changes lease IDs.
    */
   #revision: number;
 
@@ -102,8 +106,9 @@ export class Registration<in T = string> implements AsyncDisposable {
   }
 
   /**
-   * Fires when the registration is closed, and with COORDINATION_CONFLICT when another client has
-   * put the key. It does not fire when the lease is lost.
+   * Fires when the registration is closed, or when another client has overwritten the key. In the
+   * second case, the reason is COORDINATION_CONFLICT. The signal does not fire when the lease is
+   * lost.
    */
   get signal(): AbortSignal {
     return this.#over.signal;
@@ -113,8 +118,9 @@ export class Registration<in T = string> implements AsyncDisposable {
   async update(value: T, call: Call = {}): Promise<void> {
     checkCall('update', {}, call);
     const before = this.#bytes;
-    // Store the new value first, so that it is used if the key must be registered again later. If
-    // this update fails, the old value is put back only if the cluster has rejected the write.
+    // Remember the new value before writing it, so that it is used if the key must be registered
+    // again later. If the update fails, `#bytes` is reset to the old value only if the cluster has
+    // definitely rejected the write.
     this.#bytes = encodeValue(this.key, value, this.#codec);
     // If the lease is lost, `#keepRegistered` registers the key again with a new one.
     const put = (operation: Operation) =>
@@ -167,7 +173,8 @@ export class Registration<in T = string> implements AsyncDisposable {
   }
 
   /**
-   * Registers the key again when it is deleted or its lease is lost, until another client puts it.
+   * Registers the key again whenever the key is deleted or its lease is lost. Stops when another
+   * client overwrites the key.
    */
   async #keepRegistered(operation: Operation): Promise<never> {
     for (;;) {

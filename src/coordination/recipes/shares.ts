@@ -6,12 +6,13 @@ import { groupBy } from '../../lib/group-by.js';
  * its part from the same keys, so there is no leader. A mistake in this file cannot give an item
  * two owners, because assign.ts prevents that.
  *
- * Replicas can have different lists, for example during a deploy. Items that are listed by the same
- * set of replicas form a group, and each group is divided evenly among these replicas. The replicas
- * have a fixed order, and if the division leaves items over, the first replicas get one more each.
- * So no share grows when a replica joins, and none shrinks when a replica leaves. The only items
- * that move are those that a joining replica gets or a leaving replica had. The order differs
- * between assignments, so that the extra items do not always go to the same replicas.
+ * Each replica publishes a list of items, and the lists can differ, for example during a deploy.
+ * Items that are listed by the same set of replicas form a group, and each group is divided evenly
+ * among these replicas. The replicas have a fixed order, and if the division leaves a remainder,
+ * the first replicas get one extra item each. So no replica's share grows when another replica
+ * joins, and none shrinks when another replica leaves. An item moves only to a replica that joins,
+ * or away from a replica that leaves. Each assignment orders its replicas differently, so that the
+ * extra items do not always go to the same replicas.
  */
 
 const CHECKSUM_BYTES = 4;
@@ -19,9 +20,7 @@ const CHECKSUM_BYTES = 4;
 /** An item in the list of this replica. */
 export interface Item {
   readonly name: string;
-  /**
-   * The published lists contain this checksum instead of the item's name, which keeps them small.
-   */
+  /** To keep its list small, a replica publishes this checksum instead of the item's name. */
   readonly checksum: number;
 }
 
@@ -36,7 +35,7 @@ export interface ItemList {
 interface Share {
   /** The items that the replica owns and keeps. It releases all other items that it owns. */
   readonly keep: string[];
-  /** The items without an owner that it takes. */
+  /** The items that have no owner yet and that the replica takes. */
   readonly take: string[];
 }
 
@@ -71,7 +70,8 @@ export function computeShare(
   findOwner: (item: string) => string | undefined,
 ): Share {
   // Order the replicas by a hash of their lease IDs, so that the order differs between assignments.
-  // The IDs themselves would tend to give the same order, because etcd assigns them in sequence.
+  // Sorting by the IDs themselves would tend to give every assignment the same order, because etcd
+  // generates lease IDs in sequence.
   const rank = ({ lease }: ItemList) => crc32(Buffer.from(lease));
   const ordered = lists.toSorted((a, b) => rank(a) - rank(b));
   const groups = groupBy(items, ({ checksum }) =>

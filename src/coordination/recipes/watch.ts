@@ -16,7 +16,7 @@ import type { Call, Cancellable, Entry, Key } from '../types.js';
 import { type Decoder, type KeySelector, prefixRange, toEntry } from '../values.js';
 import { isOwn, type OwnKeys } from './own-keys.js';
 
-/** Selects one key in calls that take a prefix by default. */
+/** Pass this to {@link Coordinator.watch} instead of a prefix to watch a single key. */
 export interface SingleKey {
   /** The key. */
   readonly key: Key;
@@ -25,9 +25,9 @@ export interface SingleKey {
 /** The options of {@link Coordinator.watch}. */
 export interface WatchOptions extends Cancellable {
   /**
-   * Where the watch starts. `now`, the default, reports changes from now on. `snapshot` first
-   * reports all existing keys, and then the changes. A number reports changes from that revision
-   * on.
+   * Where the watch starts. With `'now'` (the default), it reports only future changes. With
+   * `'snapshot'`, it first reports all existing keys, and then the changes. With a number, it
+   * reports the changes starting at that revision.
    */
   readonly from?: 'now' | 'snapshot' | number | undefined;
   /** Adds the previous entry to each event as `previous`, unless that entry was compacted. */
@@ -43,7 +43,7 @@ const WATCH: Rules<WatchOptions> = {
   signal: is.signal,
 };
 
-/** An event of a watch. Tell them apart by `type`. */
+/** An event of a watch. The `type` property tells you which kind of event it is. */
 export type WatchEvent<T> = PutEvent<T> | DeleteEvent<T> | SyncEvent;
 
 /** A key was written, or is part of a snapshot. */
@@ -139,13 +139,14 @@ type Step =
 interface ChangesOptions {
   readonly from: 'now' | 'snapshot' | number;
   readonly prevKv?: boolean;
-  /** Called with each new watch. */
+  /** Called whenever `changes` opens a watch: at the start, and again after each `resync`. */
   readonly onWatcher?: (watcher: Watcher) => void;
 }
 
 /**
- * Watches a range until the operation ends, and then throws the operation's abort reason. If
- * revisions were compacted before the watch received them, yields `resync` and a new snapshot.
+ * Watches a range of keys until `operation` is aborted, and then throws the abort reason. If
+ * revisions were compacted before the watch received them, this function yields a `resync` event,
+ * followed by a new snapshot.
  */
 export async function* changes(
   operation: Operation,
@@ -183,21 +184,25 @@ export async function* changes(
 
 /** Selects the events that end a wait. */
 interface EventFilter extends KeySelector, Pick<WatchRequestOptions, 'noPut' | 'noDelete'> {
-  /** Selects events. By default, any event counts that `noPut` and `noDelete` let through. */
+  /**
+   * Returns whether an event ends the wait. It sees only the events that `noPut` and `noDelete`
+   * have not filtered out. By default, all of those events end the wait.
+   */
   readonly isWanted?: (event: KeyValueEvent) => boolean;
-  /** Ends the wait without an event. */
+  /** When this signal fires, the wait ends even though no event has arrived. */
   readonly wake?: AbortSignal;
 }
 
-/** Selects the puts of a recipe's keys. */
+/** Returns a filter that matches when one of the recipe's own keys is written. */
 export function newKeyFilter(keys: OwnKeys): EventFilter {
   return { ...prefixRange(keys.prefix), noDelete: true, isWanted: ({ kv }) => isOwn(keys, kv) };
 }
 
 /**
- * Waits for an event from `startRevision` on. Returns false if that revision was compacted or
- * `wake` fired, in which case the caller must read the keys again. Rejects with the operation's
- * abort reason or with CLIENT_REJECTED.
+ * Waits for a matching event at `startRevision` or later, and returns true when one arrives.
+ * Returns false if `startRevision` was compacted or the `wake` signal fired, in which case the
+ * caller must read the keys again. Rejects with the operation's abort reason or with
+ * CLIENT_REJECTED.
  */
 export async function untilEvent(
   { context, signal }: Operation,
@@ -233,7 +238,10 @@ export const WAIT: Rules<WaitOptions> = { waitMs: is.number, ...CALL };
 export class Wait {
   readonly startedAt: number;
 
-  /** @param what says what did not happen, for the error after `waitMs` */
+  /**
+   * @param what the start of the error message that is used when `waitMs` has passed, such as "no
+   *   item arrived in queue jobs"
+   */
   constructor(
     private readonly context: Context,
     private readonly options: WaitOptions,
@@ -248,9 +256,9 @@ export class Wait {
   }
 
   /**
-   * Runs `work`, which sends requests. Their timeout is what remains of `waitMs`, but at least
-   * `timeoutMs`. A caller that is willing to wait for other clients thus also waits while the
-   * cluster has no quorum.
+   * Runs `work`, a function that sends requests to the cluster. The timeout for these requests is
+   * `timeoutMs` or the remainder of `waitMs`, whichever is longer. As a result, a caller that is
+   * willing to wait for other clients also waits while the cluster has no quorum.
    */
   request<T>(work: Task<T>, ...signals: AbortSignal[]): Promise<T> {
     const { signal, timeoutMs = this.context.defaultTimeoutMs } = this.options;
@@ -280,5 +288,5 @@ export class Wait {
   }
 }
 
-/** The result of a read, or the revision at which nothing was found. */
+/** The value that a read has found or, if it found nothing, the revision at which it read. */
 type ReadResult<T> = { readonly found: T } | { readonly nothingAt: number };

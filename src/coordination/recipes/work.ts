@@ -14,25 +14,29 @@ const BACKOFF = { firstMs: 1_000, maxMs: MAX_BACKOFF_MS };
 const SLOW_STOP_MS = 10_000;
 
 /**
- * The exclusive right to run a piece of work. The work belongs to a call of
- * {@link Coordinator.once}, to a tick of a job, or to an item of `assign`.
+ * The exclusive right to run a piece of work. A piece of work is the function passed to
+ * {@link Coordinator.once}, one scheduled run (tick) of a job, or the handling of one item that
+ * `assign` has given to this replica.
  */
 export interface Claim {
-  /** The key that stands for the claim, in the namespace in which it was made. */
+  /** The key that represents the claim, relative to the namespace in which the claim was made. */
   readonly key: string;
   /** The fencing token. It is greater than the token of every earlier claim for the same work. */
   readonly token: number;
   /**
-   * Fires when the work must stop. If the claim is being lost, it fires with
-   * `COORDINATION_LEASE_LOST` before another client can take over. If the coordinator is closing,
-   * it fires with `COORDINATION_CLOSED`.
+   * Fires when the work must stop. If the claim is about to be lost, the signal fires with
+   * `COORDINATION_LEASE_LOST` before another client can take the work over. If the coordinator is
+   * closing, the signal fires with `COORDINATION_CLOSED`.
    */
   readonly signal: AbortSignal;
-  /** Throws if another client may take over. See {@link Lease.throwIfLost}. */
+  /**
+   * Throws if the claim may have been lost, so that another client could be running the work. See
+   * {@link Lease.throwIfLost}.
+   */
   throwIfLost(): void;
 }
 
-/** The signals that end work. */
+/** The abort signals that stop a piece of work. */
 interface WorkSignals {
   /** Tells the work to stop. It must also fire when the lease is lost. */
   readonly stop: AbortSignal;
@@ -43,7 +47,7 @@ interface WorkSignals {
   readonly lost?: AbortSignal;
 }
 
-/** The signals of the work for a tick or an item. */
+/** Owns and fires the abort signals for one tick of a job or for one assigned item. */
 export class WorkControl {
   readonly #stop = new AbortController();
   readonly #lost = new AbortController();
@@ -60,13 +64,13 @@ export class WorkControl {
   }
 }
 
-/** @param fields `key`, `token`, and what the recipe adds to a claim */
+/** @param fields the claim's `key` and `token`, and any properties specific to the recipe */
 export function createClaim<Fields>(lease: Lease, signals: WorkSignals, fields: Fields) {
   return {
     ...fields,
     get signal() {
-      // Read the lease's signal for its side effect: the getter checks whether the lease's deadline
-      // has passed, and if so, `stop` is aborted.
+      // Read the lease's signal for its side effect. Its getter checks the lease's deadline. If
+      // the deadline has passed, the lease counts as lost, and `signals.stop` fires.
       void lease.signal;
       return signals.stop;
     },
@@ -78,8 +82,8 @@ export function createClaim<Fields>(lease: Lease, signals: WorkSignals, fields: 
 }
 
 /**
- * Whether `thrown` was caused by the signal. Aborted work can throw one of three things: the
- * signal's reason, an AbortError as Node's APIs do, or the error of a call that failed because the
+ * Whether `thrown` was caused by the signal. Aborted work can throw the signal's reason, or an
+ * AbortError (which is what Node's APIs throw), or the error of a call that failed because the
  * coordinator is closing.
  */
 export function isAbort(thrown: unknown, { aborted, reason }: AbortSignal): boolean {
@@ -92,11 +96,12 @@ export function isAbort(thrown: unknown, { aborted, reason }: AbortSignal): bool
 }
 
 /**
- * Runs the application's work, and warns if it is still running SLOW_STOP_MS after `stop` has
- * fired. If it is still running that long after `lost` has fired, the work is abandoned: this
- * function rejects with the reason of `lost`, and merely logs when the work finally ends.
+ * Runs the application's work, and logs a warning if the work is still running SLOW_STOP_MS after
+ * the `stop` signal has fired. If the work is still running SLOW_STOP_MS after the `lost` signal
+ * has fired, this function abandons the work and rejects with that signal's reason. When abandoned
+ * work finally ends, its end is only logged.
  *
- * @param subject the fields that name the work in the log
+ * @param subject the fields that identify the work in log messages
  */
 export async function supervise<R>(
   context: Context,
@@ -133,13 +138,13 @@ export async function supervise<R>(
 
 /**
  * A replica's participation in a job or an assignment. The participant obtains a lease and calls
- * `takePart` with it. Whenever the lease is lost, it does so again with a new lease, until the
- * participant is closed.
+ * `takePart` with it. Whenever the lease is lost, the participant obtains a new one and calls
+ * `takePart` again. This continues until the participant is closed.
  */
 export abstract class Participant {
   /** A context whose requests continue while the coordinator is closing. */
   readonly context: Context;
-  /** The name including the namespace, for log messages. */
+  /** The name of the job or assignment, including the namespace prefix. Used in log messages. */
   readonly name: string;
   readonly #closer = new AbortController();
   /** Fires when the participant or its coordinator is closed. */
@@ -176,7 +181,7 @@ export abstract class Participant {
   /** Resolves when all work has ended or was abandoned, including work whose lease was lost. */
   protected abstract untilEnded(): Promise<unknown>;
 
-  /** Stops the work and waits for it. */
+  /** Tells the work to stop, and waits until it has ended or has been abandoned. */
   async close(): Promise<void> {
     this.#closer.abort(closed(this.name));
     await this.#finished;
@@ -184,7 +189,7 @@ export abstract class Participant {
   }
 
   /**
-   * Repeats `attempt` until it returns or `signal` fires. Never rejects.
+   * Retries `attempt` until it succeeds or `signal` fires. Never rejects.
    * @param onFailure receives each failure that is not caused by `signal`
    */
   async repeatUntilDone(
@@ -209,8 +214,9 @@ export abstract class Participant {
   }
 
   /**
-   * Runs the loop of a replica until its lease is lost or a signal fires. If the cluster refuses a
-   * request, the loop begins again after a backoff, and the lease and the work continue meanwhile.
+   * Runs `loop` until it returns, `lease` is lost, or one of `signals` fires. If `loop` fails, for
+   * example because the cluster refuses a request, it is restarted after a backoff. During the
+   * backoff, the lease stays alive and the application's work keeps running.
    */
   async runWhileLeased(lease: Lease, signals: AbortSignal[], loop: Task<unknown>): Promise<void> {
     const operation = new Operation(

@@ -31,8 +31,9 @@ import { NodeServer } from './node-server.js';
 
 const RETRY_MS = 25;
 /**
- * If a member with a temporary directory still has no leader this many election timeouts after its
- * start, it warns that it is using files from an earlier run.
+ * The number of election timeouts that a member with a temporary directory waits for a leader after
+ * starting. If there is still no leader, the member warns that it is using files from an earlier
+ * run.
  */
 const FIRST_LEADER_TIMEOUTS = 5;
 
@@ -44,9 +45,10 @@ interface HostParts extends MemberPlan {
 
 /**
  * Runs the member of a data directory until `signal` fires. Resolves at once if another thread or
- * process runs it. Has released all locks and ports when it settles.
+ * process already runs that member. All locks and ports are released before the promise settles.
  *
- * @throws the error with which the member has failed, or could not start or stop
+ * @throws the error that occurred if the member could not start, failed while running, or could not
+ *   stop
  */
 export async function hostMember(parts: HostParts): Promise<void> {
   const { options, isTemporary, logger, signal } = parts;
@@ -80,7 +82,8 @@ export async function hostMember(parts: HostParts): Promise<void> {
  * Takes the lock that decides which thread runs the member. The lock on the data directory cannot
  * serve this purpose, because a member takes that lock only after it has tried to listen on its
  * ports.
- * @returns null if another thread has the lock and listens, or if `signal` has fired meanwhile
+ * @returns a function that releases the lock. Returns null instead if another thread holds the lock
+ *   and is listening on the member's socket, or if `signal` fires during the wait
  */
 async function lockUnlessServed(dataDir: string, signal: AbortSignal) {
   const directory = nodesDirectory(dataDir);
@@ -109,8 +112,9 @@ async function lockUnlessServed(dataDir: string, signal: AbortSignal) {
 }
 
 /**
- * @returns true if the data directory can be deleted, because neither the cluster nor another
- *   process needs it
+ * Starts the member, and runs it until `signal` fires or the member fails.
+ * @returns true if neither the cluster nor another process needs the data directory any more, so
+ *   that it can be deleted
  */
 async function runMember(
   { config, warnings }: LoadedConfig,
@@ -151,8 +155,8 @@ async function runMember(
     });
     throw failure;
   }
-  // Hand over before draining the nodes. The handover can take seconds, and the member should still
-  // serve the nodes of other processes during that time.
+  // Hand over the member's leadership and vote before draining the nodes. The handover can take
+  // seconds, and the member should still serve the nodes of other processes during that time.
   await server.member.selfManagement.handOver(await nodes.hasSuccessor());
   await nodes.drain();
   await server.stop();
@@ -171,9 +175,9 @@ async function removeFiles(config: ServerConfig, logger: Logger): Promise<void> 
 }
 
 /**
- * Warns if the replica starts without data although other temporary data directories exist. Its
- * data may be in one of them, because the path changes when the options change or another user
- * takes the usual folder name.
+ * Warns if the replica starts without data although other temporary data directories exist. The
+ * replica's data may be in one of them, because the path of its directory changes if its options
+ * change, or if another user creates a folder with the default name.
  */
 async function warnOfUnusedFiles({ dataDir }: ServerConfig, logger: Logger): Promise<void> {
   if (await hasData(dataDir).catch(() => true)) return;
@@ -188,7 +192,7 @@ async function warnOfUnusedFiles({ dataDir }: ServerConfig, logger: Logger): Pro
 
 /**
  * Warns if a member that started with files from an earlier run finds no leader. The application
- * did not choose the directory, so its operator may not know that the files exist.
+ * did not choose the directory, so the operator may not know that the files exist.
  */
 async function explainOldFiles(
   server: Server,

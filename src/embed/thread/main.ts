@@ -1,4 +1,4 @@
-/* The program of the worker thread that member-thread.ts starts. */
+/* The entry point of the worker thread. The thread is started by member-thread.ts. */
 import { type MessagePort, parentPort, workerData } from 'node:worker_threads';
 import { packError, unpackError } from '../errors.js';
 import type { FromThread, ThreadData, ToThread } from '../protocol.js';

@@ -26,7 +26,7 @@ import {
 import type { NodeStatus } from '../status.js';
 import { NodeSession } from './session.js';
 
-/** Serves the nodes of one member, in this process and in others. */
+/** Serves all nodes that use one member, whether they run in this process or in another. */
 export class NodeServer {
   readonly #clock = new TickClock();
   readonly #sessions = new Set<NodeSession>();
@@ -37,7 +37,7 @@ export class NodeServer {
   #budget = new MemoryBudget();
   #state: MemberState | null = null;
   /**
-   * Once this is set, nodes that connect are not served, and wait until the member is started
+   * Once this is true, newly connected nodes are not served. They wait until the member is started
    * again.
    */
   #isStopping = false;
@@ -70,15 +70,15 @@ export class NodeServer {
   }
 
   /**
-   * Lets the nodes call the member of `server`, and keeps them informed of its state. Call it again
-   * when the server has a new member.
+   * Lets the nodes call the member of `server`, and keeps them informed of that member's state.
+   * Call this method again whenever the server has replaced its member.
    */
   serve(server: Server): void {
     const { name, maxRequestBytes } = this.config;
     const { member } = server;
     const tables = [...server.tables, this.#nodeService(server)];
-    // End the calls to the former member, so that clients resume their watches and lease renewals
-    // with the new one.
+    // End the calls that are still open on the previous member, so that clients resume their
+    // watches and lease renewals on the new one.
     for (const session of this.#sessions) session.cutOff(SERVER_STOPPED);
     this.#readState = stateReader(server, name, this.#clock);
     this.#budget = server.budget;
@@ -101,13 +101,13 @@ export class NodeServer {
   }
 
   /**
-   * Finds out whether another node will take the member over. First waits until the nodes that are
-   * also closing have finished.
-   * @returns whether a node remains, which will start the member again
+   * Finds out whether another node will start the member again after it stops. Nodes that are
+   * closing will not do so, so this method first waits for them to disconnect.
+   * @returns true if a node that can run the member is still connected
    */
   async hasSuccessor(): Promise<boolean> {
-    // The request to stop can arrive before the last frames of the node that sent it. To receive
-    // those frames, wait for two event loop turns, between which Node.js reads the sockets.
+    // The node that asked this thread to stop may have sent frames that have not been read yet.
+    // Wait for two turns of the event loop, because Node.js reads the sockets between them.
     await nextTurn();
     await nextTurn();
     await Promise.all(Array.from(this.#sessions, (session) => session.frames.untilRead()));
@@ -148,8 +148,8 @@ export class NodeServer {
   }
 
   /**
-   * Sends the member's state to the nodes if it has changed. Unchanged states are skipped here, so
-   * that an idle member seldom wakes up its applications.
+   * Sends the member's state to the nodes if the state has changed. An unchanged state is not sent
+   * here, so that an idle member seldom wakes up the applications that use it.
    */
   #publish(): void {
     if (this.#readState === undefined || this.#isStopping) return;

@@ -25,14 +25,15 @@ import {
 import type { MembershipChange } from '../status.js';
 
 /**
- * The number of membership changes that are kept for a node that is not reading. Older ones are
- * dropped.
+ * The maximum number of membership changes that are queued for a node that is not reading from its
+ * socket. Older changes are dropped.
  */
 const MAX_WAITING_CHANGES = 100;
 
 /**
- * The status of calls that are ended because the memory budget evicts their node. It is UNAVAILABLE
- * because their outcome is unknown, as after the loss of a connection.
+ * The status with which a node's calls end when the node is evicted to free memory in the budget.
+ * The code is UNAVAILABLE because the outcome of these calls is unknown, just as it is after a
+ * connection is lost.
  */
 const EVICTED: CallStatus = {
   code: Status.UNAVAILABLE,
@@ -43,7 +44,10 @@ type NodeCall = LocalCall<CallMemory>;
 
 interface SessionParts {
   readonly clock: Clock;
-  /** Called only once the member runs, because nodes send no calls until they receive its state. */
+  /**
+   * Returns the member's services. It is never called before the member is running, because nodes
+   * send no calls until they have received the member's state.
+   */
   services(): LocalServices;
   /** The memory budget of the current member. */
   budget(): MemoryBudget;
@@ -53,12 +57,12 @@ interface SessionParts {
 }
 
 /**
- * The member's end of the connection of one node. It passes calls to the same handlers as a network
- * connection, and is charged to the same memory budget.
+ * The member's end of the connection to one node. A session passes calls to the same handlers as a
+ * network connection does, and its memory is charged to the same budget.
  *
- * Output that is queued for a node that is not reading is not charged, because it cannot grow
- * without limit: streams and reads pause, only the member's latest state is kept, and such a node
- * starts no new calls.
+ * If a node stops reading, the output that is queued for it is not charged. That output cannot grow
+ * without limit, because streams and reads pause, only the member's latest state is kept, and such
+ * a node starts no new calls.
  */
 export class NodeSession {
   /** The phase becomes `closing` or `drained` when the node sends the frame of that name. */
@@ -130,8 +134,8 @@ export class NodeSession {
   }
 
   /**
-   * @param status the status for evicted calls. If null, the node has disconnected and all calls
-   *   end
+   * Ends the calls that the memory budget has evicted, or all calls if `status` is null.
+   * @param status the status with which the calls end, or null if the node has disconnected
    */
   *#endCalls({ budget }: ConnectionMemory, status: CallStatus | null): Generator<void, void> {
     for (const [id, call] of this.#calls) {
@@ -177,8 +181,9 @@ export class NodeSession {
   }
 
   /**
-   * Returns how long a call has waited since the node sent it. The clocks of the two threads start
-   * at different times, so the smallest difference seen so far is taken as the offset between them.
+   * Returns how long a call has waited since the node sent it. The node's clock and the member's
+   * clock start at different times. Their offset is estimated as the smallest difference between a
+   * call's `sentAt` and its arrival time that has been seen so far.
    */
   #measureWait(sentAt: number): number {
     const differenceMs = performance.now() - sentAt;
@@ -210,9 +215,10 @@ export class NodeSession {
       },
       hasRoom: (bytes) => {
         if (call.budget.hasRoom(bytes)) return true;
-        // If the node is already behind with reading, wait until it has caught up and the budget
-        // has room. Otherwise wait only for the budget, even if the node falls behind later,
-        // because other clients may be queued for the budget behind this stream.
+        // If the node already has too much unread output, wait until it has caught up and the
+        // budget has room. Otherwise wait only for the budget, even if the node falls behind later.
+        // Waiting for the node in that case could block other clients that are behind this stream
+        // in the budget's queue.
         const needsNode = memory.isSlow(this.frames.queuedBytes);
         const isOver = (): boolean =>
           call.budget.isCancelled || (needsNode ? call.budget : memory).hasRoom(bytes);

@@ -50,7 +50,8 @@ export class LogSender {
     try {
       this.send(line);
     } catch {
-      // A value that cannot be cloned, such as a function, must not stop the member.
+      // Sending fails if a field cannot be cloned, for example because it is a function. That must
+      // not stop the member, so send the fields as text instead.
       this.send({ ...line, fields: { fields: inspect(line.fields) } });
     }
   }

@@ -9,17 +9,23 @@ import type { KeyRange } from '../key.js';
 import { KeySet } from '../key-set.js';
 import type { KvWrite } from '../ports.js';
 
-/** The name of the administrator, and of the role that permits everything. */
+/** The name of the administrator user. It is also the name of the role that permits everything. */
 export const ROOT = 'root';
 
-/** The auth revision before the first change of users and roles. */
+/** The initial auth revision, before any user or role has been changed. */
 export const FIRST_AUTH_REVISION = 1;
 
-/** Called when a command changes users or roles. Must not throw, and must not change the store. */
+/**
+ * Is notified when a command changes users or roles. Its methods must not throw, and must not
+ * change the store.
+ */
 export interface AuthListener {
   /** Called when a log entry has created a simple token for the user. */
   onToken(user: string, digest: string): void;
-  /** Called when the user's simple tokens are revoked. Null revokes the tokens of all users. */
+  /**
+   * Called when the user's simple tokens are revoked. If `user` is null, the tokens of all users
+   * are revoked.
+   */
   onTokensRevoked(user: string | null): void;
   /** Called when permissions may have changed. */
   onChanged(): void;
@@ -59,14 +65,14 @@ export class AuthStore {
   }
 
   /**
-   * The auth revision, as in etcd: increases with each change of users and roles, but not when
-   * authentication is enabled.
+   * The auth revision. As in etcd, it increases with each change to users or roles, but enabling
+   * authentication does not increase it.
    */
   get revision(): number {
     return this.#settings.revision;
   }
 
-  /** A number that changes whenever `revision` does, and also when authentication is enabled. */
+  /** A number that changes whenever `revision` or `isEnabled` changes. */
   get version(): number {
     return 2 * this.revision + (this.isEnabled ? 1 : 0);
   }
@@ -84,12 +90,12 @@ export class AuthStore {
     return this.#roles.get(name);
   }
 
-  /** In byte order. */
+  /** Returns the names of all users, sorted by their UTF-8 bytes. */
   userNames(): string[] {
     return this.#users.keys().sort(bytewise);
   }
 
-  /** In byte order. */
+  /** Returns the names of all roles, sorted by their UTF-8 bytes. */
   roleNames(): string[] {
     return this.#roles.keys().sort(bytewise);
   }
@@ -133,8 +139,8 @@ export class AuthStore {
   }
 
   /**
-   * Must be called after every change. Afterwards, requests that were authenticated at an earlier
-   * auth revision are rejected.
+   * Must be called after every change to users or roles. Afterwards, requests that were
+   * authenticated at an earlier auth revision are rejected.
    */
   raiseRevision(): void {
     this.#ranges.clear();
@@ -149,7 +155,7 @@ export class AuthStore {
     return writes;
   }
 
-  /** All replicated content in a fixed order, for hashes. */
+  /** Encodes all replicated content in a fixed order, so that it can be hashed. */
   content(): Buffer {
     const users = this.userNames().map((name) => encodeUser(this.#users.get(name) as User));
     const roles = this.roleNames().map((name) => Role.encode(this.#roles.get(name) as Role));
@@ -199,8 +205,8 @@ export type AuthView = Pick<
 export { AuthSettings, type Permission, Role };
 
 /**
- * authpb.Permission.Type. A log entry can contain any other number, in which case the permission
- * grants no access.
+ * The values of authpb.Permission.Type. A log entry may also contain a number that is not listed
+ * here. A permission with such a type grants no access.
  */
 export const PermissionType = { read: 0, write: 1, readWrite: 2 } as const;
 
@@ -212,17 +218,17 @@ export interface User {
    */
   readonly passwordHash: string;
   readonly hasPassword: boolean;
-  /** In byte order. */
+  /** The names of the user's roles, sorted by their UTF-8 bytes. */
   readonly roles: readonly string[];
 }
 
 /*
- * In the table `auth`:
+ * The table `auth` contains these records:
  *
- *   key            content
- *   `s`            AuthSettings
- *   `u` and name   User
- *   `r` and name   Role
+ *   key                      value
+ *   "s"                      AuthSettings
+ *   "u" + the user's name    User
+ *   "r" + the role's name    Role
  */
 const USER_PREFIX = 'u';
 const ROLE_PREFIX = 'r';

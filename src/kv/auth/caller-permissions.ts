@@ -12,8 +12,8 @@ import { CheckedKeys } from './checked-keys.js';
 import { type Credentials, TRUSTED } from './permissions.js';
 
 /**
- * If a lease has at most this many keys, which is the common case, every permission check visits
- * all of them. The result is not cached, to save memory.
+ * For a lease with at most this many keys, the result of a permission check is not cached, so every
+ * check visits all keys. This saves memory, because most leases have few keys.
  */
 const FEW_KEYS = 32;
 
@@ -30,7 +30,7 @@ export class CallerPermissions {
     private readonly leases: Pick<LeaseTable, 'find'>,
   ) {}
 
-  /** Requires an existing user, with any permissions. */
+  /** Requires that the caller is an existing user. The user needs no particular permission. */
   checkUser(): void {
     if (this.view.user(this.#userName()) === undefined) throw permissionDenied();
   }
@@ -69,7 +69,7 @@ export class CallerPermissions {
 
   /**
    * Checks the conditions, both branches and all nested transactions. A condition needs read
-   * permission, because the caller learns the result of the condition from which branch runs.
+   * permission, because the caller can infer its result by seeing which branch runs.
    */
   checkTxn(txn: TxnRequest): void {
     // Thousands of puts can name the same lease, so collect the leases and check each only once.
@@ -103,7 +103,10 @@ export class CallerPermissions {
     if (!checked.every(`${permission} ${user}`, isAllowed)) throw permissionDenied();
   }
 
-  /** @param leases collects the leases that the puts refer to, which the caller must still check */
+  /**
+   * @param leases collects the leases that the puts refer to. This method does not check these
+   *   leases; `checkTxn` checks them afterwards.
+   */
   #checkKeys({ compare, success, failure }: TxnRequest, leases: SeededSet<bigint>): void {
     for (const condition of compare) this.checkRead(condition);
     for (const { request } of [...success, ...failure]) {
@@ -144,8 +147,8 @@ export class CallerPermissions {
 }
 
 /**
- * Returns null if everything is allowed, which is the case while authentication is disabled and for
- * the caller TRUSTED.
+ * Returns the permission checks for `caller`, or null if everything is allowed. Everything is
+ * allowed if authentication is disabled or if `caller` is TRUSTED.
  */
 export function callerPermissions(
   view: AuthView,

@@ -2,14 +2,16 @@ import type { ReadonlyStringSet } from '../../lib/seeded-map.js';
 import type { KeyString } from '../key.js';
 
 /**
- * Caches, for each user, how many keys of one lease have passed the permission check. Each renewal
- * and each put with the lease needs this check, which takes 8 ms for 100,000 keys.
+ * Caches, for each user, how many keys of one lease have passed the permission check. The check
+ * runs whenever the lease is renewed or a put refers to it. Without the cache, it takes 8 ms for
+ * 100,000 keys.
  *
  * The result is always the same as if every key were checked, so all members agree on it.
  */
 export class CheckedKeys {
   /**
-   * The keys in the order in which they were attached, including those that were detached since.
+   * The keys in the order in which they were attached to the lease. A key stays in this list even
+   * after it is detached.
    */
   readonly #attached: KeyString[];
   /**
@@ -19,8 +21,8 @@ export class CheckedKeys {
   readonly #positions = new Map<string, number>();
 
   /**
-   * @param keys the lease's own key set, which continues to change
-   * @param authRevision the results are valid only at this revision
+   * @param keys the lease's set of keys. It is not a copy, so it changes when the lease's keys do.
+   * @param authRevision the auth revision at which the cached results are valid
    */
   constructor(
     private readonly keys: ReadonlyStringSet,
@@ -44,7 +46,8 @@ export class CheckedKeys {
   /**
    * Whether `isAllowed` returns true for all keys of the lease.
    *
-   * @param subject the cache key: it names the permission and the user that `isAllowed` checks
+   * @param subject identifies the permission and the user that `isAllowed` checks. The result is
+   *   cached under this string.
    */
   every(subject: string, isAllowed: (key: KeyString) => boolean): boolean {
     let position = this.#positions.get(subject) ?? 0;

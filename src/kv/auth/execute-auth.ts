@@ -94,8 +94,9 @@ function enable(store: AuthStore): void {
 }
 
 /**
- * Completes a login. The proposing member verified the password before it proposed the command. The
- * login is rejected if users or roles have changed since then, because that check may be outdated.
+ * Completes a login. The proposing member verified the password before it proposed the command. If
+ * users or roles have changed since then, the password check may be outdated, so the login is
+ * rejected.
  */
 function authenticate(store: AuthStore, request: Buffer): void {
   const { name, digest, revision } = Authenticate.decode(request);
@@ -134,8 +135,8 @@ function changePassword(store: AuthStore, request: Buffer): void {
 }
 
 /**
- * The role root can be granted even if it does not exist. Returns false if the user already has the
- * role.
+ * Grants a role to a user. The role must exist, unless it is the role `root`. Returns false if the
+ * user already has the role.
  */
 function grantRole(store: AuthStore, request: Buffer): boolean {
   const { user: name, role } = AuthUserGrantRoleRequest.decode(request);
@@ -205,7 +206,10 @@ function containsKeys({ key, rangeEnd }: Permission): boolean {
   return key !== '' && (rangeEnd === '' || rangeEnd === FROM_KEY || key < rangeEnd);
 }
 
-/** Keeps the permissions sorted by key. A new one follows those with the same key. */
+/**
+ * Returns a copy of the list with `permission` inserted. The list is sorted by key, and the new
+ * permission is placed after any existing permissions that have the same key.
+ */
 function inserted(permissions: readonly Permission[], permission: Permission): Permission[] {
   const position = permissions.findIndex(({ key }) => key > permission.key);
   return position < 0

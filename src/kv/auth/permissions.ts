@@ -3,8 +3,8 @@ import type { Credentials } from '../../rpc/handlers.js';
 export type { Credentials };
 
 /**
- * The credentials of the member itself and of the application that embeds it. They are allowed to
- * do everything.
+ * The credentials that the member itself and the embedding application use. A caller with these
+ * credentials is allowed to do everything.
  */
 export const TRUSTED: Credentials = Object.freeze({ user: '', revision: 0 });
 

@@ -71,15 +71,19 @@ export function encodeKeyValue(
   return target;
 }
 
-/** The value is a view into `bytes`. @throws MalformedMessageError */
+/**
+ * Decodes a KeyValue. The `value` field of the result is a view into `bytes`, not a copy.
+ *
+ * @throws MalformedMessageError
+ */
 export function decodeKeyValue(bytes: Uint8Array): StoredKeyValue {
   const kv = KeyValue.decode(bytes);
   return { ...kv, key: kv.key.toString('latin1') };
 }
 
 /**
- * If the encoded KeyValue is a deletion, returns a view that contains only the key, as etcd stores
- * it. Otherwise returns null.
+ * If the encoded KeyValue is a deletion, returns a view of `kv` that contains only the `key` field.
+ * That is the form in which etcd stores a deletion. For any other KeyValue, returns null.
  */
 export function extractDeletedKey(kv: Buffer): Buffer | null {
   const reader = new WireReader(kv);

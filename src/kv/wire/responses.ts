@@ -35,12 +35,16 @@ export function encodeRangeBody(kvs: readonly Buffer[], more: boolean, count: nu
   return body;
 }
 
-/** The largest header: its tag and length, two ids, a revision and a term. */
+/**
+ * The maximum size of a response header, which consists of its tag and length, the cluster and
+ * member ids, a revision and a term.
+ */
 const MAX_HEADER_BYTES = 44;
 /** Bodies that have MAX_HEADER_BYTES of unused memory before them. */
 const withHeaderRoom = new WeakSet<Uint8Array>();
 /**
- * Up to this size, copying a body after its header is cheaper than reserving room for the header.
+ * For a body up to this size, no room is reserved for the header. It is cheaper to copy the body
+ * into a new buffer together with the header.
  */
 const MAX_SMALL_BODY_BYTES = 64 * 1024;
 
@@ -76,8 +80,9 @@ export function* joinInSteps(parts: readonly Uint8Array[]): Steps<Buffer> {
 }
 
 /**
- * Returns a response that consists of `headerBytes` bytes, which the caller must fill, followed by
- * `body`. A large body that this module allocated is not copied.
+ * Returns a buffer that starts with `headerBytes` bytes of room for the header and continues with
+ * `body`. The caller must write the header. If `body` is large and was allocated by this module, it
+ * is not copied.
  */
 export function responseWith(headerBytes: number, body: Uint8Array): Buffer {
   const size = headerBytes + body.length;
@@ -97,7 +102,7 @@ export function encodePutBody(prevKv: Buffer | null): Buffer {
   return body;
 }
 
-/** A large response encodes the keys that it has collected when they reach this size. */
+/** A large response is encoded in parts. A part is finished when it reaches this size. */
 const ENCODE_AFTER_BYTES = 256 * 1024;
 
 /**
@@ -143,7 +148,7 @@ export function* encodeInSteps<T>(
   return yield* joinInSteps([...parts, writer.finish()]);
 }
 
-/** Field numbers of the oneof in ResponseOp, by the kind of the request. */
+/** For each kind of request, the number of the field in ResponseOp that holds its response. */
 const RESPONSE_OP_FIELD = { requestRange: 1, requestPut: 2, requestDeleteRange: 3, requestTxn: 4 };
 
 const SUCCEEDED = Buffer.from([fieldTag(2, VARINT), 1]);
@@ -161,8 +166,8 @@ export class TxnBody {
   }
 
   /**
-   * @param revision the revision for the header of the operation's response, which is the only
-   *   field of that header
+   * @param revision the revision to put in the header of the operation's response. That header has
+   *   no other fields
    */
   addResponse(kind: keyof typeof RESPONSE_OP_FIELD, revision: number, body: Uint8Array): void {
     this.#add(responsePrefix(RESPONSE_OP_FIELD[kind], revision, body.length));

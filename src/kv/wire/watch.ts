@@ -9,7 +9,8 @@ import {
 } from '../../rpc/wire.js';
 
 /*
- * Encodes WatchResponse without its header, in parts: the watch id, then events or a notice.
+ * Encodes a WatchResponse without its header. The response is built from parts: first the watch id,
+ * then either events or a notice, such as that the watch was created or canceled.
  */
 
 /** Encodes the field `watch_id`. The result is empty if the id is 0. */
@@ -26,12 +27,15 @@ export function encodeWatchNotice(watchId: bigint, notice: WatchNotice): Buffer 
   return WatchResponse.encode({ watchId, ...notice });
 }
 
-/** The field `fragment`: more events of the same revision follow in the next response. */
+/**
+ * The encoded field `fragment`, set to true. It tells the client that more events of the same
+ * revision follow in the next response.
+ */
 export const FRAGMENT: Buffer = new WireWriter().bool(7, true).finish();
 
 const EVENTS_TAG = fieldTag(11, DELIMITED);
 
-/** The size of encoded events in a response. */
+/** Returns the number of bytes that the encoded events take up in a response. */
 export function eventsSize(events: readonly Buffer[]): number {
   let size = 0;
   for (const event of events) size += delimitedSize(event.length);

@@ -8,7 +8,7 @@ interface Waiter {
    * `RaftNode.readIndex`.
    */
   readonly term: number;
-  /** Clock reading (ms). */
+  /** The clock reading (ms) at which the wait times out. */
   readonly deadline: number;
   readonly resume: (end: WaitEnd) => void;
 }

@@ -27,8 +27,8 @@ import { AppliedWaiters } from './applied-waiters.js';
 import { SlowApplies } from './slow-applies.js';
 
 /**
- * The number of keys that a command visits or changes in one turn of the event loop. A larger
- * command continues in later turns.
+ * The maximum number of keys that a command visits or changes in one turn of the event loop. A
+ * command that has more keys continues in later turns.
  */
 const APPLY_STEP_KEYS = 5000;
 
@@ -38,8 +38,8 @@ const APPLY_STEP_KEYS = 5000;
  */
 export interface ApplierEvents {
   /**
-   * Called after each command that has changed the members, their settings or their timeline. The
-   * argument is null after a snapshot was installed, or a backup restored.
+   * Called after each command that has changed the members, their settings or their timeline. Also
+   * called, with null, after a snapshot has been installed or a backup has been restored.
    */
   onMembers(command: Command | null): void;
   /** Called when the command version of the cluster has changed. */
@@ -67,7 +67,7 @@ export class Applier implements StateMachine {
   readonly #ignoredCommands: LimitedLog;
   /** Notified after each command that was applied in steps. */
   readonly #stepsEnded = new Condition();
-  /** The command version that was reported last. */
+  /** The command version of the cluster at the last check. It is kept to detect a change. */
   #commandVersion: number;
   /** Reads that wait until a snapshot is installed; null while none is being installed. */
   #waitingReads: ((kv: KvStateMachine) => void)[] | null = null;
@@ -110,7 +110,10 @@ export class Applier implements StateMachine {
     else run(this.kv);
   }
 
-  /** The last entry of a restore counts as applied only after the data have been replaced. */
+  /**
+   * The index of the last applied entry. The entry that completes a restore counts as applied only
+   * after the backup has replaced the data.
+   */
   get lastApplied(): LogIndex {
     return this.keySpace.damage?.index ?? this.kv.appliedIndex - Number(this.kv.isRestoreDue);
   }
@@ -231,7 +234,7 @@ export class Applier implements StateMachine {
     this.events.onCommandVersion(commandVersion);
   }
 
-  /** Makes everything applied so far durable, in one batch with the applied index. */
+  /** Makes all applied changes durable. They are written in the same batch as the applied index. */
   flush(): Promise<void> {
     return this.#inOrder(() => this.#flush());
   }
@@ -292,7 +295,8 @@ export class Applier implements StateMachine {
   }
 
   /**
-   * Replaces the data with the uploaded backup, and then completes the command that requested it.
+   * Replaces the data with the uploaded backup, and then completes the command that requested the
+   * restore.
    */
   async #restore(entry: LogEntry): Promise<void> {
     const { revision: formerRevision } = this.kv;

@@ -6,7 +6,7 @@ import type { Applier } from './applier.js';
 
 const FLUSH_POLL_MS = 100;
 /**
- * Applied changes are written to disk after this time, in ms, or when they have reached
+ * Applied changes are written to disk at this interval, in ms, or earlier if their size reaches
  * FLUSH_BYTES.
  */
 export const FLUSH_INTERVAL_MS = 500;
@@ -21,7 +21,7 @@ const FLUSH_BYTES = 512 * 1024;
  */
 const COMPACTION_FLUSH_BYTES = 4 * 1024 * 1024;
 const MEASURE_INTERVAL_MS = 5000;
-/** Keys that one step of a compaction reads. */
+/** The maximum number of keys that one step of a compaction reads. */
 const COMPACTION_STEP_KEYS = 1000;
 /**
  * The pause between two steps of a compaction. It is short, because a compaction must remove
@@ -37,7 +37,10 @@ const COMPACTION_POLL_MS = 1;
  * installed, or while its previous flush is still running.
  */
 export class Flusher {
-  /** How long compactions and their steps take, in ms, with the buckets of etcd's metrics. */
+  /**
+   * How long compactions and their steps take, in ms. The histograms have the same buckets as
+   * etcd's metrics.
+   */
   readonly durations = {
     total: new Histogram(exponentialBounds(100, 2, 14)),
     steps: new Histogram(exponentialBounds(1, 2, 13)),

@@ -15,8 +15,8 @@ export class SlowApplies {
   /** The number of slow commands since the member started. */
   count = 0;
   /**
-   * How long commands took to apply, in seconds, with the same buckets as etcd's metric. Includes
-   * the reply to the client, and the notification of watches.
+   * How long commands took to apply, in seconds, including the time to reply to the client and to
+   * notify watches. The histograms have the same buckets as etcd's metric.
    */
   readonly durations = new OutcomeHistograms(exponentialBounds(0.0001, 2, 20));
   readonly #log: LimitedLog;
@@ -26,7 +26,7 @@ export class SlowApplies {
     this.#log = new LimitedLog(context.logger, () => context.clock.now());
   }
 
-  /** Called before the first of several commands is applied. */
+  /** Starts the timer. Called before a batch of commands is applied. */
   begin(): void {
     this.#begunAt = this.context.clock.now();
   }

@@ -55,7 +55,7 @@ export class Autopilot {
   get hasVacancy(): boolean {
     const { consensus } = this.context;
     if (!consensus.isLeader || this.context.members().some(isOutdated)) return false;
-    // Count a learner that makes progress as healthy, because it soon will be.
+    // Count a learner that is making progress as healthy, because it will soon have caught up.
     const members = this.#observe().map((member) =>
       member.isLearner && member.stalledFor < 1 ? { ...member, isHealthy: true } : member,
     );
@@ -109,9 +109,10 @@ export class Autopilot {
   }
 
   /**
-   * Whether a majority of the current voters, and all members of `wanted` that look healthy, have
-   * stored an empty entry that was appended when the change became due. The wait is short, because
-   * a member that fails to store the entry soon no longer counts as healthy.
+   * Whether the members have proved their health by storing an empty entry, which is appended when
+   * the change becomes due. A majority of the current voters must store it, and so must every
+   * member of `wanted` that looks healthy. The wait is short, because a member that does not store
+   * the entry is soon considered unhealthy.
    */
   #haveProvedHealth(wanted: readonly ObservedMember[]): boolean {
     const { consensus } = this.context;
@@ -135,7 +136,8 @@ export class Autopilot {
   #observe(): ObservedMember[] {
     const { memberId, clock, consensus, electionTimeoutMs, members } = this.context;
     const now = clock.now();
-    // If this process was suspended, the other members only appear silent, so start watching again.
+    // Start watching again in a new term, or after a long gap. A gap means that this process may
+    // have been suspended, which would make the other members appear silent.
     if (this.#term !== consensus.term || now - this.#watchedAt > 2 * electionTimeoutMs) {
       this.#term = consensus.term;
       this.#watchingSince = now;

@@ -19,7 +19,7 @@ export class ChangeReporter {
   readonly counts = { add: 0, promote: 0, demote: 0, remove: 0 };
   /** The member list before the change. It still has the name of a removed member. */
   #members: readonly MemberRecord[];
-  /** The number of voters that was logged last. */
+  /** The target number of voters that was most recently logged. */
   #voters = 0;
 
   constructor(
@@ -46,8 +46,9 @@ export class ChangeReporter {
   }
 
   /**
-   * Logs the cluster's number of voters when it changes. The number is also logged once after each
-   * start, because each start publishes the member, and applying that command calls this method.
+   * Logs the cluster's target number of voters when it changes. The number is also logged once
+   * after each start, because a starting member proposes a `publishMember` command, and this method
+   * is called when that command is applied.
    */
   #reportVoterCount(): void {
     const { kv, logger, selfManagement } = this.context;

@@ -49,8 +49,9 @@ export class SelfManagement {
   }
 
   /**
-   * Keeps the announcement up to date. Call this when the member has caught up. A member that is
-   * managed manually only withdraws the announcement of an earlier incarnation.
+   * Keeps this member's announcement in the member list up to date. Call this when the member has
+   * caught up. A manually managed member announces nothing. It only withdraws any announcement that
+   * remains from an earlier run in which it was self-managed.
    */
   async run(): Promise<void> {
     const { selfManagement, clock, consensus, heartbeatIntervalMs } = this.context;
@@ -62,13 +63,15 @@ export class SelfManagement {
   }
 
   /**
-   * Call this before `Member.stop`. Transfers the leadership and, in a self-managed cluster, also
-   * gives up the vote. The member keeps serving during and after the hand-over. With
-   * `leavesOnStop`, the leader removes the member after it has stopped. Never rejects, and gives up
-   * after MAX_HAND_OVER_MS. Later calls wait for the first.
+   * Transfers the leadership and, in a self-managed cluster, also gives up this member's vote. Call
+   * this before `Member.stop`. The member keeps serving during and after the hand-over. With
+   * `leavesOnStop`, the leader removes the member once the member has stopped. The promise never
+   * rejects, and the hand-over is abandoned after MAX_HAND_OVER_MS. If this method is called again,
+   * it returns the promise of the first call.
    *
-   * @param staysMember another process is expected to use the directory. With `leavesOnStop`, the
-   *   member still gives up its vote, but the leader keeps it as a learner
+   * @param staysMember whether another process is expected to restart this member from its data
+   *   directory. If so, a member with `leavesOnStop` still gives up its vote, but the leader keeps
+   *   it as a learner instead of removing it
    */
   handOver(staysMember = false): Promise<void> {
     return (this.#handedOver ??= this.#handOver(staysMember));
@@ -90,9 +93,9 @@ export class SelfManagement {
   get #announcement(): Management | undefined {
     const { selfManagement } = this.context;
     if (selfManagement === undefined) return undefined;
-    // With `staysMember`, announce a temporary member as persistent so that it is not removed, but
-    // only once it is a learner. The process that is expected to restart the member may end too,
-    // and the cluster must not be left with a voter that never returns.
+    // With `staysMember`, a temporary member announces itself as persistent so that it is not
+    // removed. It does so only after it has become a learner, because the process that is expected
+    // to restart it may exit too. The cluster would then have a voter that never returns.
     const isKept = this.#staysMember && this.#own?.isLearner === true;
     return { isTemporary: selfManagement.leavesOnStop && !isKept, isStopping: this.#isStopping };
   }
@@ -132,7 +135,8 @@ export class SelfManagement {
   /**
    * Waits until the autopilot has taken this member's vote away. A voter that stops too early can
    * cost the cluster its majority, perhaps permanently. So the member keeps waiting even while
-   * there is no leader, unless so many voters' processes have ended that no majority is left.
+   * there is no leader, unless a majority is impossible because too many voters are no longer
+   * running.
    */
   async #waitForAutopilot({ leavesOnStop }: SelfManagementOptions): Promise<void> {
     const { clock, consensus, electionTimeoutMs, logger } = this.context;
@@ -177,7 +181,7 @@ export class SelfManagement {
     const { log, commitIndex, leaderId, isVoter, configuration } = consensus;
     if (this.#own === undefined) return true;
     if (!this.#isAnnounced || leaderId === null) return false;
-    // A demoted member's vote still counts until the end of the joint change is committed.
+    // A demoted member's vote still counts until the entry that ends the joint change is committed.
     if (!isVoter) return !hasVote(log.configurationAt(commitIndex), memberId);
     if (configuration.outgoingVoters || log.configurationIndex > lastApplied()) return false;
     const all = members().map((member) => assumeHealthy(member, member.id === leaderId));

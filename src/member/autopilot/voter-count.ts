@@ -6,9 +6,9 @@ import type { VoterSettings } from './wanted-voters.js';
  *
  * The cluster stores its wanted number of voters only after all initial members have started and
  * published their options. Until then this member's `--voters` applies, unless the current number
- * of voters suggests that the other members use a different value. That number is only a rough
- * indication: it is off by one while a 0.3.0 leader replaces a voter, and is too low after replicas
- * have left.
+ * of voters suggests that the other members use a different value. The current number is only a
+ * rough indication of their value: it is off by one while a 0.3.0 leader is replacing a voter, and
+ * it is too low after replicas have left.
  */
 export function currentVoterSettings({
   kv,

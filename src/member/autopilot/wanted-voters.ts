@@ -4,8 +4,9 @@ import { failureDomain, failureTolerance,hostOf, majoritySize } from '../../lib/
 import { MAX_MANAGED_LEARNERS } from '../membership/reconfiguration.js';
 
 /*
- * The rules of a self-managed cluster. They use no clock, disk or network. docs/decisions/0033
- * gives their reasons. All times are in election timeouts.
+ * The rules by which a self-managed cluster chooses its voters and removes learners. These
+ * functions use no clock, disk or network. The reasons for the rules are in docs/decisions/0033.
+ * All durations are measured in election timeouts.
  */
 
 /** A voter that is not healthy for this long loses its vote, if a learner can take it. */
@@ -13,8 +14,8 @@ const REPLACE_AFTER = 5;
 /** An unhealthy voter keeps its vote this long if replacing it would give one zone a majority. */
 const ZONE_MAJORITY_AFTER = 600;
 /**
- * A silent learner is removed after this time if it is known not to return, because it has left or
- * a new member has its name and address.
+ * A learner that has been silent for this long is removed if it is certain not to return. That is
+ * the case if it has left, or if a new member has its name and address.
  */
 const REMOVE_GONE_AFTER = 1;
 const REMOVE_TEMPORARY_AFTER = 30;
@@ -27,15 +28,24 @@ const REMOVE_PERSISTENT_AFTER = 600;
 /** A member as the leader sees it. */
 export interface ObservedMember extends MemberRecord {
   readonly isLeader: boolean;
-  /** The member stores new entries. A learner must also have started and have intact data. */
+  /**
+   * Whether the member keeps up with storing new entries. To count as healthy, a learner must also
+   * have started and must have intact data.
+   */
   readonly isHealthy: boolean;
-  /** How long the member has been unhealthy, without progress, and silent, respectively. */
+  /**
+   * These three fields say how long the member has been unhealthy, how long it has made no
+   * progress, and how long it has been silent.
+   */
   readonly unhealthyFor: number;
   readonly stalledFor: number;
   readonly silentFor: number;
 }
 
-/** For callers other than the leader, which do not know who is healthy. */
+/**
+ * Describes `member` as healthy. This is for code that runs on any member, because only the leader
+ * knows which members really are healthy.
+ */
 export function assumeHealthy(member: MemberRecord, isLeader: boolean): ObservedMember {
   return { ...member, isLeader, isHealthy: true, unhealthyFor: 0, stalledFor: 0, silentFor: 0 };
 }
@@ -62,7 +72,7 @@ export function wantedVoters(
   return best;
 }
 
-/** Prefers healthy members, and spreads the votes over zones and hosts. */
+/** Chooses the voters. It prefers healthy members, and spreads the votes over zones and hosts. */
 function bestVoters(
   members: readonly ObservedMember[],
   { voters, knowsZones }: VoterSettings,
@@ -101,7 +111,10 @@ export function isChangeDue(members: readonly ObservedMember[], wanted: Observed
   return isChange && canCommit && !mustWait(members, wanted, REPLACE_AFTER);
 }
 
-/** Whether a voter that would lose its vote failed less than `limit` ago, and so may return. */
+/**
+ * Whether the change should wait because it would demote a failed voter that may still return. A
+ * voter may still return if it has been unhealthy for less than `limit`.
+ */
 function mustWait(
   members: readonly ObservedMember[],
   wanted: readonly ObservedMember[],
@@ -170,8 +183,8 @@ function isLeaving(member: MemberRecord): boolean {
 }
 
 /**
- * Whether the member's replica has rejoined with a new id. The name must match too, because the
- * address may have been reused.
+ * Whether the replica that ran this member has rejoined at the same address with a new member id.
+ * The name must match too, because a different replica may have reused the address.
  */
 function hasReturned(
   { name, peerURLs }: ObservedMember,

@@ -1,24 +1,28 @@
 /**
  * Identifies the sequence of entries that a cluster has committed since it was bootstrapped,
  * restored or repaired. The cluster ID cannot do this, because the same flags always produce the
- * same cluster ID. Two timelines have different entries with the same index and term, so their
- * members must never exchange messages.
+ * same cluster ID. Two timelines can have different entries with the same index and term, so
+ * members of different timelines must never exchange messages.
  */
 export interface Timeline {
-  /** Random. 0 until the member has applied the entry that sets it. */
+  /** A random number. It is 0 until the member has applied the entry that sets the timeline ID. */
   readonly id: bigint;
   /** A hash of the data that the cluster was restored from, or 0 if it was not restored. */
   readonly origin: bigint;
   /**
-   * Whether the member can adopt any timeline, because it has no timeline ID, no origin and no
-   * published incarnation yet.
+   * Whether the member is new and can therefore adopt any timeline. A member is new if it has no
+   * timeline ID, has no origin, and has not yet published an incarnation.
    */
   readonly isOpen: boolean;
-  /** The IDs of the earlier timelines that repairs have replaced, starting with the parent. */
+  /** The IDs of the earlier timelines that repairs have replaced, starting with the most recent. */
   readonly ancestors: readonly bigint[];
 }
 
-/** The cluster to which a member belongs. Introductions and survey answers have these fields. */
+/**
+ * Identifies the cluster to which a member belongs. A member sends these fields in its
+ * `Introduction` message to a peer, and when a replica asks it to describe its cluster (see
+ * lifecycle/survey.ts).
+ */
 export interface ClusterIdentity {
   readonly clusterId: bigint;
   /** Undefined only in a malformed message. */
@@ -29,18 +33,21 @@ export interface ClusterIdentity {
 export type Relation =
   /**
    * Both members are in the same cluster. This member therefore believes what the peer reports,
-   * even a report that makes this member stop, such as that it was removed.
+   * even if it must stop as a result, for example when the peer says that this member was removed.
    */
   | 'same'
   /** It is probably the same cluster, but one of the two members lacks the timeline ID. */
   | 'probablySame'
-  /** A repair created the peer's cluster from the data of this cluster, or from a copy of them. */
+  /** A repair created the peer's cluster from this cluster's data, or from a copy of those data. */
   | 'successor'
   /** A repair created this cluster from the peer's cluster. */
   | 'predecessor'
   | 'unrelated';
 
-/** The only function that compares two clusters. */
+/**
+ * Returns how the peer's cluster is related to this member's cluster. All comparisons of two
+ * clusters go through this function.
+ */
 export function relate(own: ClusterIdentity, peer: ClusterIdentity): Relation {
   const [ours, theirs] = [own.timeline, peer.timeline];
   if (ours === undefined || theirs === undefined) return 'unrelated';

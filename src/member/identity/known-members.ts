@@ -22,7 +22,7 @@ export class KnownMembers {
     private readonly store: Pick<RaftStoreOnDisk, 'knownMembers' | 'saveKnownMembers'>,
     /** Stops the member. */
     private readonly fail: (error: unknown) => void,
-    /** Called with all addresses when one has changed. */
+    /** Called with the addresses of all peers whenever any of them has changed. */
     private readonly onPeers?: (peers: readonly PeerAddress[]) => void,
   ) {}
 
@@ -36,8 +36,8 @@ export class KnownMembers {
   }
 
   /**
-   * The other members. This includes members whose addition is not committed yet, because their
-   * votes may be needed to commit it.
+   * The addresses of the other members. This includes members whose addition is not committed yet,
+   * because their votes may be needed to commit it.
    */
   peerAddresses(): PeerAddress[] {
     const { consensus, lastApplied, memberId } = this.context;

@@ -32,7 +32,7 @@ type Store = Pick<
  * A member whose data directory was emptied, or restored from an older copy, has forgotten votes
  * and entries that it has acknowledged. If a directory is copied while it is in use, the same
  * member can vote twice. Invariant: such a member takes no part in consensus with a peer that knows
- * a later incarnation of it.
+ * a later incarnation of that member.
  *
  * To ensure this, each incarnation of a member has a number and a random id, which the member
  * publishes to the cluster (runPublisher). When two members connect, each sends its own incarnation
@@ -60,7 +60,7 @@ export class MemberIdentity implements ClusterIdentity {
     private readonly knownMembers: KnownMembers,
     /** Stops the member permanently. */
     private readonly leave: (reason: MemberError) => void,
-    /** Called when the log of a peer has entries that the cluster of this member lacks. */
+    /** Called when a peer's log has entries that are missing from this member's cluster. */
     private readonly onDivergence: (peer: bigint) => void,
   ) {
     const id = BigInt(context.random.below(2 ** 48 - 1));
@@ -69,10 +69,10 @@ export class MemberIdentity implements ClusterIdentity {
   }
 
   /**
-   * Each member of a cluster without a timeline ID proposes one (runPublisher), and the first
-   * committed proposal wins. The ID comes only from an applied entry or a snapshot, because an
-   * entry that is not committed can be replaced. It is then stored beside the log, and never
-   * changes.
+   * The timeline of this member. While the cluster has no timeline ID, each member proposes one
+   * (runPublisher), and the first committed proposal wins. A member takes the ID only from an
+   * applied entry or a snapshot, because an entry that is not committed can be replaced. The ID is
+   * then stored beside the log, and never changes.
    */
   get timeline(): Timeline {
     const { store } = this;
@@ -161,8 +161,8 @@ export class MemberIdentity implements ClusterIdentity {
   }
 
   /**
-   * Whether a connection to a peer may be used. Call this only for a member of the cluster, because
-   * this member may stop if the peer knows a later incarnation of it.
+   * Whether a connection to a peer may be used. Call this only if the peer belongs to the cluster,
+   * because the peer can stop this member by claiming to know a later incarnation of this member.
    */
   accepts(peer: PeerCredentials): boolean {
     const { consensus, logger } = this.context;
@@ -188,8 +188,8 @@ export class MemberIdentity implements ClusterIdentity {
 
   /**
    * Detects a caller that the cluster has forgotten. Such a caller has this cluster's data, but
-   * this member is up to date and knows of neither its addition nor its removal. Reports the caller
-   * and returns true in that case.
+   * this member is up to date and has no record that the caller was ever added or removed. In that
+   * case, the method reports the caller to `onDivergence` and returns true.
    */
   reportIfForgotten({ fromId: caller, timeline }: PeerCredentials): boolean {
     const { consensus, kv } = this.context;

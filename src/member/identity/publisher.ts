@@ -15,9 +15,9 @@ const STOP_POLL_MS = 50;
  * Publishes this incarnation to the cluster, with the member's name, client URLs and command
  * version.
  *
- * It first waits until this member has applied everything that is committed. A member with an
- * emptied or old data directory thus learns that it is outdated and publishes nothing. Neither does
- * a member that reaches no majority.
+ * It first waits until this member has applied everything that is committed. If the member's data
+ * directory was emptied or is old, the member thus learns that it is outdated, and publishes
+ * nothing. A member that cannot reach a majority publishes nothing either.
  *
  * If the timeline has no id yet, the member proposes one before publishing. As a result, every data
  * directory that has recorded an incarnation also knows its timeline.
@@ -58,8 +58,8 @@ export async function runPublisher(
 }
 
 /**
- * Publishes this member again whenever the member list shows a different zone or `--voters` value
- * than the member has. That can happen for two reasons: the cluster ignores both values while its
+ * Publishes this member again whenever its zone or its `--voters` value differs from the value in
+ * the member list. That can happen for two reasons: the cluster ignores both values while its
  * command version is below SETTINGS_VERSION, and `--voters` can change while the member runs.
  */
 export async function keepPublished(

@@ -17,13 +17,14 @@ const MAX_UNRECORDED_INTERVALS = 60;
 const MAX_CHECKPOINTS = 1000;
 
 /**
- * Records the remaining time of long leases in the log, so that they expire even if the leader
- * keeps changing (docs/decisions/0020). Such a record is a checkpoint. Only the Lessor of a leader
- * uses this class.
+ * Records the remaining time of long leases in the log, so that the leases expire even if the
+ * leader keeps changing (docs/decisions/0020). Such a record is a checkpoint. Only the Lessor of a
+ * leader uses this class.
  *
  * Invariant: when `clear` returns true, the lease has no checkpoint, and no checkpoint that was
  * proposed earlier can still be applied to it. This relies on two facts: a leader appends its own
- * proposals in the order in which it made them, and a checkpoint has no effect in another term.
+ * proposals in the order in which it made them, and a checkpoint has no effect outside the term in
+ * which it was proposed.
  */
 export class Checkpoints {
   readonly #intervalMs: number;
@@ -34,13 +35,16 @@ export class Checkpoints {
   /** The leases that the current scan has not reached yet, or null between two scans. */
   #unscanned: Iterator<StoredLease> | null = null;
   #isRecording = false;
-  /** Leases for which a checkpoint was proposed, whatever the outcome, and not cleared since. */
+  /**
+   * Leases for which a checkpoint was proposed and has not been cleared since. A lease stays in
+   * this set even if the proposal failed.
+   */
   readonly #proposed = new WeakSet<StoredLease>();
   /** Leases whose checkpoint is being cleared. They get no new one meanwhile. */
   readonly #clearing = new Set<StoredLease>();
   /**
-   * The leases in `#clearing` for which the command that clears the checkpoint has not been
-   * proposed yet. It is proposed at the end of this turn of the event loop.
+   * The leases in `#clearing` that still need a command to clear their checkpoint. That command is
+   * proposed at the end of this turn of the event loop.
    */
   #unsent: StoredLease[] = [];
 
@@ -98,7 +102,10 @@ export class Checkpoints {
     }
   }
 
-  /** Continues the scan until it is complete, or has found enough leases for a command. */
+  /**
+   * Continues the scan until it is complete, or until it has found enough leases to fill one
+   * command.
+   */
   #scan(now: number): StoredLease[] {
     const leases = (this.#unscanned ??= this.context.kv().leases.all());
     const due: StoredLease[] = [];

@@ -71,8 +71,8 @@ export class Leases {
     const { electionTimeoutMs, maxLeasesPerUser = 0 } = this.context;
     // As in etcd, a lease lasts at least 1.5 election timeouts, so that it outlives an election.
     const minimum = Math.ceil((1.5 * electionTimeoutMs) / 1000);
-    // Do not reject a TTL that is too large here, but leave that to the state machine. If an alarm
-    // is active, the client must get the alarm's error instead of the error about the TTL.
+    // If the TTL is too large, let the state machine reject it, because while an alarm is active,
+    // the client must get the alarm's error instead of the error about the TTL.
     const requested = Math.min(ttlSeconds, MAX_LEASE_TTL_SECONDS + 1);
     const granted = {
       ttlSeconds: Math.max(minimum, requested),
@@ -88,20 +88,22 @@ export class Leases {
     return this.#propose(CommandKind.leaseRevoke, LeaseRevokeRequest.encode({ ID: id }), call);
   }
 
-  /** Renews the lease at the leader. The caller needs write permission for its keys. */
+  /**
+   * Renews the lease at the leader. The caller needs write permission for the keys of the lease.
+   */
   async keepAlive(id: LeaseId, call: RequestContext = {}): Promise<LeaseRenewed> {
     const kv = this.context.kv();
     const permissions = kv.permissionsFor(call.caller ?? null);
     permissions?.checkUser();
     permissions?.checkWriteLease(id);
     // A restore in progress holds a lease, and the cluster refuses writes while that lease exists.
-    // So only root may renew it.
+    // So only root may renew that lease.
     if (id === kv.restoreId) permissions?.checkRoot();
     const { revision } = kv;
     return { ttlSeconds: await this.#askLeader({ id, isRenewal: true }, call), revision };
   }
 
-  /** `withKeys` needs read permission for the keys of the lease. */
+  /** If `withKeys` is true, the caller needs read permission for the keys of the lease. */
   async timeToLive(
     id: LeaseId,
     withKeys: boolean,
@@ -148,8 +150,8 @@ export class Leases {
   }
 
   /**
-   * Runs until the member stops: lets the lessor end expired leases, ends the requests that have
-   * timed out, and repeats those without a response.
+   * Loops until the member stops. Each round lets the lessor end expired leases, fails the requests
+   * that have timed out, and resends the requests that got no response.
    */
   async run(): Promise<void> {
     const { clock, consensus } = this.context;
@@ -181,9 +183,9 @@ export class Leases {
   }
 
   /**
-   * Resolves with the response of the leader: see LeaseTimesResponse. All requests of one turn of
-   * the event loop share a message. They are idempotent, so those without a response are repeated
-   * until the deadline.
+   * Resolves with the response of the leader: see LeaseTimesResponse. All requests that are made in
+   * one turn of the event loop are sent in one message. Requests are idempotent, so an unanswered
+   * request is resent until its deadline.
    */
   #askLeader(request: LeaseTimeRequest, call: RequestContext): Promise<number> {
     const { remainingMs = Infinity, budget = MEMBER_BUDGET } = call;
@@ -251,8 +253,8 @@ export class Leases {
 
   /**
    * A positive random number, as in etcd. It always has 16 hexadecimal digits. The coordination
-   * recipes name keys after leases, and rely on this length to recognise such a key even after it
-   * was attached to another lease.
+   * recipes put lease ids into the names of their keys. They rely on the fixed length to recognise
+   * such a key even after the key was attached to another lease.
    */
   #randomId(): LeaseId {
     const { random } = this.context;
@@ -261,7 +263,7 @@ export class Leases {
   }
 }
 
-/** The field `keys` of LeaseTimeToLiveResponse. */
+/** Writes one element of the field `keys` of LeaseTimeToLiveResponse. */
 function writeKey(writer: WireWriter, key: KeyString): void {
   writer.content(5, keyToBytes(key));
 }

@@ -13,22 +13,22 @@ import type { Checkpoints } from './checkpoints.js';
  */
 export const ASK_AGAIN = -2;
 /**
- * The maximum number of leases whose expiry is proposed but not yet applied. With a step every 100
- * ms, at most 1000 leases expire per second, as in etcd.
+ * The maximum number of leases whose expiry is proposed but not yet applied. Since `step` runs
+ * every 100 ms, at most 1000 leases expire per second, as in etcd.
  */
 const MAX_EXPIRING = 100;
 
 /**
- * Measures the time of leases while this member leads, with its monotonic clock.
+ * Runs the timers of the leases while this member leads, using the member's monotonic clock.
  *
  * Invariant: no lease ends before its TTL has passed since its last confirmed renewal. Four rules
  * guarantee this. Before the lessor renews a lease or returns its remaining time, a majority must
  * confirm that this member still leads. A new leader restarts the timer of each lease from its TTL
  * or its checkpoint. A renewal is confirmed only when the lease has no checkpoint. A former leader
- * cannot end a lease, because the command has no effect in a later term.
+ * cannot end a lease, because its expiry command has no effect in a later term.
  */
 export class Lessor {
-  /** Renewals and expiries by this member as leader, for the metrics. */
+  /** How many leases this member has renewed and expired as leader. Used for the metrics. */
   readonly counts = { renewed: 0, expired: 0 };
   /** The term in which this member restarted the timers of all leases. */
   #term = 0;
@@ -49,7 +49,7 @@ export class Lessor {
     this.#nextExpiryAt = Math.min(this.#nextExpiryAt, lease.expiresAt);
   }
 
-  /** Called after the leases were replaced. A leader then restarts all their timers. */
+  /** Called after the key space was replaced. A leader then restarts the timers of all leases. */
   onReplaced(): void {
     this.#term = 0;
   }
@@ -123,7 +123,7 @@ export class Lessor {
    * Whether this member is the leader and has applied all entries of earlier terms. The first time
    * this is true in a term, the method also restarts the timers of all leases. It extends each
    * timer by an election timeout, because there may have been no leader for that long. So no lease
-   * ends before the TTL that its client received.
+   * ends before the TTL that was promised to its client has passed.
    */
   #leads(): boolean {
     const { consensus, kv, electionTimeoutMs } = this.context;

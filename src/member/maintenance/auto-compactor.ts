@@ -9,7 +9,7 @@ const MINUTE_MS = 60_000;
 const HOUR_MS = 3_600_000;
 /** How often history is compacted by revision, in ms. As in etcd. */
 const REVISION_INTERVAL_MS = 5 * MINUTE_MS;
-/** Maximum number of samples of the revision. */
+/** The maximum number of RevisionSample records that are kept. */
 const MAX_SAMPLES = 1000;
 
 /** The revision at one point in time. */
@@ -22,8 +22,8 @@ interface RevisionSample {
 /**
  * Compacts history automatically (`--auto-compaction-mode`). Every member records revisions with
  * their times, so that a new leader knows the age of each revision. Only the leader compacts. A
- * member does not know the age of the revisions from before its start, so it compacts by age only
- * once its own records are old enough.
+ * member does not know the age of revisions that were created before it started, so it compacts by
+ * age only once its oldest record is older than the retention period.
  */
 export class AutoCompactor {
   readonly #samples: RevisionSample[] = [];
@@ -69,7 +69,7 @@ export class AutoCompactor {
     if (policy.mode === 'revision') return revision - policy.retainedRevisions;
     this.#samples.push({ at: now, revision });
     const since = now - policy.retentionMs;
-    // Keeps the latest sample that is older than the retention.
+    // Of the samples that are older than the retention period, keep only the latest.
     while ((this.#samples[1]?.at ?? Infinity) <= since) this.#samples.shift();
     const [first] = this.#samples;
     return first !== undefined && first.at <= since ? first.revision : 0;

@@ -35,7 +35,7 @@ export class CorruptionChecker {
   /** The latest compact revision at which all members had the same hash. */
   #equalThrough = 0;
   #isAnswering = false;
-  /** The members for which an alarm is proposed, and not applied yet. */
+  /** The members for which an alarm has been proposed but not yet applied. */
   readonly #pendingAlarms = new Set<MemberId>();
 
   constructor(
@@ -47,11 +47,11 @@ export class CorruptionChecker {
   }
 
   /**
-   * Compares the data on disk of a starting member with its peers, before the member participates
-   * in consensus. Ignores peers that cannot be reached, lag behind, or have another compact
-   * revision.
+   * Compares this member's stored data with the data of its peers. This runs at startup, before the
+   * member participates in consensus. Ignores peers that cannot be reached, lag behind, or have a
+   * different compact revision.
    *
-   * @throws InconsistentError when a peer has another hash
+   * @throws InconsistentError when a peer has a different hash
    */
   async checkBeforeStart(): Promise<void> {
     const { memberId, logger, requestTimeoutMs, peerClient, kv } = this.context;
@@ -106,8 +106,8 @@ export class CorruptionChecker {
   }
 
   /**
-   * Answers a peer's hash request. Only one hash is computed at a time, because each reads the
-   * whole key space.
+   * Answers a peer's hash request. Only one hash is computed at a time, because computing a hash
+   * reads the whole key space.
    */
   async answer({ revision }: HashRequest): Promise<HashResponse> {
     if (this.#isAnswering) return { hash: undefined };
@@ -115,7 +115,7 @@ export class CorruptionChecker {
     try {
       return { hash: await this.hashKV(revision) };
     } catch {
-      // The revision is compacted or not applied yet, or a snapshot replaces the data.
+      // The revision is compacted or not applied yet, or a snapshot is replacing the data.
       return { hash: undefined };
     } finally {
       this.#isAnswering = false;
@@ -141,7 +141,10 @@ export class CorruptionChecker {
       .finally(() => (this.#isComparing = false));
   }
 
-  /** The hash of this member, and of all peers that have the same revision and compact revision. */
+  /**
+   * Collects the hashes at `revision` from this member and its peers. A peer is left out if it
+   * returns no hash, or if its compact revision differs from this member's.
+   */
   async #requestHashes(revision: number, tries: number) {
     const { memberId, clock, logger, requestTimeoutMs, peerClient, consensus, members } =
       this.context;

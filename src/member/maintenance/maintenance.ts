@@ -27,7 +27,7 @@ export class Maintenance {
     private readonly propose: Propose,
   ) {}
 
-  /** The memory that the keys and leases use, and its limit. */
+  /** How much memory the keys and leases use, and how much they may use. */
   get memory() {
     const { kv, maxMemoryBytes = Infinity } = this.context;
     return { usedBytes: kv().memoryBytes, maxBytes: maxMemoryBytes };
@@ -41,7 +41,8 @@ export class Maintenance {
   /**
    * The active alarms, as this member has applied them.
    *
-   * @param type an AlarmType. By default, all types except `restored` and `diverged`
+   * @param type the AlarmType to list. If it is omitted, alarms of all types except `restored` and
+   *   `diverged` are listed
    */
   alarms(type?: number): readonly Alarm[] {
     return this.context.kv().alarms.list(type);
@@ -62,8 +63,8 @@ export class Maintenance {
   }
 
   /**
-   * Hashes the keys and their history through `revision` (0: the current one). The result is the
-   * same on all members.
+   * Hashes the keys and their history up to and including `revision`, where 0 means the current
+   * revision. The result is the same on all members.
    */
   hashKV(revision: number): Promise<KeySpaceHash> {
     const { scheduler } = this.context;
@@ -71,8 +72,8 @@ export class Maintenance {
   }
 
   /**
-   * Executes an encoded CompactionRequest. If it is `physical`, the promise resolves when the
-   * history is also removed from this member's store.
+   * Executes an encoded CompactionRequest. If the request sets `physical`, the promise resolves
+   * only after the compacted history has been removed from this member's store.
    */
   async compact(request: Uint8Array, call: RequestContext = {}): Promise<KvResult> {
     const { physical, revision } = CompactionRequest.decode(request);

@@ -5,8 +5,8 @@ import type { MemberContext } from '../context.js';
 export const MAINTENANCE_POLL_MS = 500;
 
 /**
- * Repeats `step` until the member stops, and waits MAINTENANCE_POLL_MS before each run. Skips it
- * while the key space waits for a snapshot.
+ * Repeats `step` until the member stops, and waits MAINTENANCE_POLL_MS before each run. Skips
+ * `step` while the key space waits for a snapshot.
  */
 export async function runMaintenance(
   { clock, consensus }: MemberContext,

@@ -7,9 +7,10 @@ import type { KvView } from '../../storage/kv-store.js';
 import type { MemberContext } from '../context.js';
 
 /**
- * Rejects with KV_RESTORE_REFUSED if the backup of a restore exceeds the quota or the memory of any
- * member. This check runs before the last step of the restore is proposed. After that step no
- * member can refuse the backup, and a member whose heap is too small would abort at each start.
+ * Rejects with KV_RESTORE_REFUSED if the backup that is being restored exceeds the quota or the
+ * memory of any member. This check runs before the last step of the restore is proposed. After that
+ * step no member can refuse the backup, and a member whose heap is too small would crash every time
+ * it starts.
  */
 export async function requireUploadFits(
   { scheduler, maxMemoryBytes = Infinity }: MemberContext,

@@ -18,9 +18,9 @@ import {
   type ReconfigurationQueue,
 } from './reconfiguration.js';
 
-/** How often a membership change without a response is sent to the leader again, in ms. */
+/** The delay before an unanswered membership change is resent to the leader, in ms. */
 const RETRY_MS = 50;
-/** Election timeouts without a leader after which the cluster counts as unhealthy. */
+/** The cluster counts as unhealthy after this many election timeouts without a leader. */
 const LEADERLESS_TIMEOUTS = 2;
 
 export const REMOVED_TEXT = 'the member has been permanently removed from the cluster';
@@ -30,8 +30,9 @@ export const REMOVED_TEXT = 'the member has been permanently removed from the cl
  * and the removal of this member itself.
  *
  * Invariant: a change has one pending proposal, however often it is sent. Every copy carries the
- * same boot id and sequence number, by which the leader recognizes it. The leader's answer alone is
- * never a success: `change` resolves only after this member has applied the change.
+ * same boot id and sequence number, by which the leader recognizes it. The leader's answer alone
+ * does not mean that the change has succeeded: `change` resolves only after this member has applied
+ * the change.
  */
 export class Membership {
   #isLeaving = false;
@@ -46,7 +47,10 @@ export class Membership {
     private readonly leave: (reason: MemberError) => void,
   ) {}
 
-  /** False for a manually added learner, which refuses most requests, as in etcd. */
+  /**
+   * False if this member is a manually added learner. As in etcd, such a learner refuses most
+   * requests.
+   */
   get servesClients(): boolean {
     const { memberId, kv } = this.context;
     const own = kv().member(memberId);
@@ -85,7 +89,8 @@ export class Membership {
   /**
    * Adds a replica as a learner that the autopilot manages, and resolves to the new list. Works
    * even while a voter is down, or if another member has the same URLs. The call can be repeated.
-   * Rejects with MEMBER_NOT_FOUND if the id was removed, and otherwise as `change` does.
+   * Rejects with MEMBER_NOT_FOUND if the id belongs to a removed member. It can also reject with
+   * the same errors as `change`.
    */
   async admit({
     id,
@@ -98,8 +103,8 @@ export class Membership {
         'this member has not received the data of the cluster yet',
       );
     }
-    // Add the replica as temporary. Until its first start it has no data, so the leader need not
-    // wait long before removing it if it disappears.
+    // Add the replica as a temporary member. It has no data until its first start. So if it
+    // disappears, the leader need not wait long before removing it.
     const management = { isTemporary: true, isStopping: false };
     const reason = 'it has asked to join';
     try {
@@ -114,7 +119,7 @@ export class Membership {
 
   /**
    * Answers a request that a peer has forwarded to this member as leader. Rejects with
-   * MalformedMessageError.
+   * MalformedMessageError if the request is invalid.
    */
   async answer(request: MemberChangeRequest): Promise<MemberChangeResponse | null> {
     const answer = await this.queue.decide(readChangeRequest(request));
@@ -122,16 +127,16 @@ export class Membership {
   }
 
   /**
-   * Called after each applied membership change. The argument is null after a snapshot was
-   * installed. If this member was removed, it stops after one election timeout.
+   * Called after each applied membership change. Also called after a snapshot was installed, with
+   * null as the argument. If this member was removed, it stops after one election timeout.
    */
   onApplied(command: Command | null): void {
     if (command) this.queue.onApplied(command);
     const { memberId, kv, consensus, clock, electionTimeoutMs } = this.context;
     if (this.#isLeaving || !kv().removedMembers.has(memberId)) return;
     this.#isLeaving = true;
-    // The delay lets this member's clients get their responses, and its last messages reach the
-    // peers.
+    // Wait before stopping, so that there is time to respond to clients and to deliver this
+    // member's last messages to its peers.
     this.node.spawn(async () => {
       await clock.sleep(electionTimeoutMs);
       if (!consensus.isStopped) {
@@ -141,11 +146,11 @@ export class Membership {
   }
 
   /**
-   * Transfers leadership to `target`, or to the most up-to-date peer. Resolves when this member is
-   * no longer the leader.
+   * Transfers leadership to `target`, which defaults to the most up-to-date peer. Resolves when
+   * this member is no longer the leader.
    *
-   * Rejects with MEMBER_NOT_LEADER, MEMBER_BAD_TRANSFEREE, or MEMBER_TIMEOUT if `target` does not
-   * become leader in time.
+   * Rejects with MEMBER_NOT_LEADER if this member does not lead, with MEMBER_BAD_TRANSFEREE if
+   * `target` is not a voter, and with MEMBER_TIMEOUT if `target` does not become leader in time.
    */
   async transferLeadership(target?: bigint): Promise<void> {
     const { consensus } = this.context;

@@ -13,9 +13,9 @@ import { MalformedMessageError } from '../../rpc/wire.js';
 import { type ChangeRequest, configurationAfter, toMemberRecords } from './reconfiguration.js';
 
 /*
- * Checks the membership changes that peers send. Any other invalid command is simply ignored when
- * it is applied. A membership change must be checked before it is appended, because it takes effect
- * as soon as it is in the log.
+ * Checks the membership changes that peers send. Other commands need no such check, because an
+ * invalid command is simply ignored when it is applied. A membership change must be checked before
+ * it is appended, because it takes effect as soon as it is in the log.
  */
 
 /** A command has six bytes for the boot id. */

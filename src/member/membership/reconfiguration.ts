@@ -32,7 +32,7 @@ export const CHANGE_REFUSALS = [
 
 export type RefusalCode = (typeof CHANGE_REFUSALS)[number];
 
-/** The result of MemberChangeResponse in proto/raft.proto. */
+/** The field `result` of MemberChangeResponse in proto/raft.proto. */
 export type ChangeAnswer =
   | { readonly case: 'appended'; readonly value: LogPosition }
   | { readonly case: 'done'; readonly value: boolean }
@@ -43,8 +43,8 @@ const POLL_MS = 20;
 /** The maximum number of changes that may wait in a leader's queue. */
 export const MAX_WAITING_CHANGES = 100;
 /**
- * The number of outcomes that a leader keeps for repeated requests, and of applied changes that a
- * member remembers.
+ * A leader keeps at most this many outcomes, to answer repeated requests. Each member also
+ * remembers at most this many applied changes.
  */
 const MAX_REMEMBERED_CHANGES = 1000;
 /** A learner that holds this fraction of the leader's log can be promoted, as in etcd. */
@@ -104,7 +104,7 @@ export class ReconfigurationQueue {
     return outcome;
   }
 
-  /** The changes that have no answer yet, in their order. */
+  /** The changes that have no answer yet, in the order in which they arrived. */
   get waitingChanges(): MemberChange[] {
     return [...this.#waiting];
   }
@@ -156,10 +156,10 @@ export class ReconfigurationQueue {
 
   /**
    * Checks a change and appends it if it is allowed. Returns null while the answer depends on
-   * members that look healthy, but have not yet proved their health by storing a new entry.
+   * members that look healthy but have not proved it yet. A member proves its health by storing a
+   * new, empty entry.
    *
-   * @param emptyIndex the index of the empty entry that they must store as proof, or null if it is
-   *   not appended yet
+   * @param emptyIndex the index of that empty entry, or null if the entry has not been appended yet
    */
   #attempt(request: ChangeRequest, emptyIndex: number | null): ChangeAnswer | null {
     const kv = this.context.kv();
@@ -187,7 +187,7 @@ export class ReconfigurationQueue {
     return { case: 'appended', value: this.append(request) };
   }
 
-  /** @param provenIndex a member that has not stored this entry does not count as healthy */
+  /** @param provenIndex a member counts as healthy only if it has stored the entry at this index */
   #check(change: MemberChange, lastIndex: number, provenIndex: number): RefusalCode | null {
     const { consensus, kv, memberId, strictReconfigCheck } = this.context;
     const { log, followers } = consensus;
@@ -210,15 +210,15 @@ export interface ClusterView {
   readonly members: readonly MemberRecord[];
   /** The last index of the leader's log. */
   readonly lastIndex: number;
-  /** How much of the leader's log a member is known to hold; null when nothing is known of it. */
+  /** How much of the leader's log a member is known to hold, or null if that is unknown. */
   peerMatchIndex(id: bigint): number | null;
   isHealthy(id: bigint): boolean;
 }
 
 /**
  * Returns the reason why a change would endanger the cluster, or null if it is safe. This is etcd's
- * strict reconfig check, with the checks in the same order. Unlike etcd, it also requires a healthy
- * majority in the new configuration after a promotion.
+ * strict reconfig check, with the checks in the same order. Unlike etcd, this function also refuses
+ * a promotion unless the resulting configuration has a healthy majority.
  */
 export function checkReconfiguration(
   change: MemberChange,
@@ -234,8 +234,8 @@ export function checkReconfiguration(
     if (!target) return 'MEMBER_NOT_FOUND';
     const matchIndex = view.peerMatchIndex(change.id) ?? Infinity;
     const isBehind = matchIndex < IN_SYNC_PART * view.lastIndex;
-    // Do not promote a learner that has announced that it is stopping. As a learner it stops at
-    // once, and would not wait to be demoted again.
+    // Do not promote a learner that has announced that it is stopping. A learner stops at once, so
+    // if it were promoted, it would stop without waiting to be demoted again.
     if (isBehind || target.management?.isStopping) return 'MEMBER_LEARNER_NOT_READY';
   }
   if (!isStrict) return null;
@@ -248,15 +248,15 @@ export function checkReconfiguration(
   const needed = Math.min(largerMajority, voters.length);
   switch (change.kind) {
     case 'add':
-      // Always allow a self-managed cluster to add a learner, because it needs one most when a
-      // voter is down.
+      // Always allow a self-managed cluster to add a learner, because the cluster needs a new
+      // learner most urgently when a voter is down.
       if (change.management && change.isLearner) return null;
       // Adding a learner requires as many healthy voters as adding a voter, because the learner
       // will be promoted later.
       return checkVoters(voters, view, { started: change.isLearner ? 0 : needed, healthy: needed });
     case 'promote': {
-      // Require one started voter fewer than a majority, because the learner counts as started too.
-      // It must have started, or it could not be in sync with the leader.
+      // A majority of the new configuration must have started. Subtract one for the learner, which
+      // has certainly started, because it is in sync with the leader.
       const started = largerMajority - 1;
       // Skip the health check if the member is not a learner, because a later check refuses to
       // promote such a member, with a more specific error.
@@ -314,7 +314,7 @@ export function configurationAfter(
   return { ...next, outgoingVoters: toConfiguration(members).voters };
 }
 
-/** The inverse of `toConfiguration`, without names and URLs. */
+/** The inverse of `toConfiguration`. The names and URLs in the records are empty. */
 export function toMemberRecords({ voters, learners }: Configuration): MemberRecord[] {
   return [...voters, ...learners].map((id) => ({
     id,

@@ -12,7 +12,7 @@ const EMPTY_RESULT: KvResult = { revision: 0, body: Buffer.alloc(0) };
 
 interface Pending {
   readonly done: Done<KvResult>;
-  /** Clock reading (ms). */
+  /** The clock reading (ms) at which the proposal times out. */
   readonly deadline: number;
   /**
    * The term in which the command was proposed. If the proposal times out in a later term, the
@@ -29,23 +29,23 @@ interface Pending {
 }
 
 /**
- * Proposals of this member that wait for their outcome. Each command carries a boot id, which is a
- * random number chosen at each start of the member, and a sequence number. When the command is
- * applied, these two identify the proposal.
+ * Tracks this member's proposals until their outcome is known. Each command carries a sequence
+ * number and a boot id. The boot id is a random number that the member chooses each time it starts.
+ * When the command is applied, these two numbers identify the proposal.
  *
  * Invariant: a proposal is applied at most once. The transport delivers it at most once, and a
- * leader appends it only in the term in which it was sent. Terms never decrease along a log, so the
- * proposal is permanently lost when an entry of a later term is applied first. Only then is it sent
- * again.
+ * leader appends it only in the term in which it was sent. Terms never decrease along a log. So if
+ * an entry of a later term is applied while the proposal is still pending, the proposal is
+ * permanently lost. Only then is it sent again.
  */
 export class PendingProposals {
-  /** Failed proposals: rejected, lost or timed out. */
+  /** The number of proposals that were rejected, were lost, or timed out. */
   failed = 0;
   #nextSequence = 1;
   readonly #pending = new SeededMap<number, Pending>();
   /**
-   * A command with a lower sequence may have been applied as part of an installed snapshot, without
-   * this member seeing its entry.
+   * A command whose sequence number is below this value may be included in a snapshot that this
+   * member has installed. In that case, the member never sees the command's log entry.
    */
   #unseenBefore = 0;
   /** The term of the last applied entry. */
@@ -57,7 +57,7 @@ export class PendingProposals {
     return this.#pending.size;
   }
 
-  /** @returns the sequence of the proposal */
+  /** @returns the sequence number of the proposal */
   add(done: Done<KvResult>, deadline: number, term: number): number {
     const sequence = this.#nextSequence++;
     this.#pending.set(sequence, { done, deadline, term, sentTerm: 0, resend: null });
@@ -65,8 +65,9 @@ export class PendingProposals {
   }
 
   /**
-   * Stores `send`, which is called to send the command again if the command is lost. The function
-   * is kept until a leader has confirmed the append. `send` must check the deadline.
+   * Stores the function `send`, so that the command can be sent again if it is lost. `send` is kept
+   * until a leader confirms that it has appended the command. `send` must check the deadline
+   * itself.
    */
   keep(sequence: number, send: () => void): void {
     const pending = this.#pending.get(sequence);
@@ -83,7 +84,10 @@ export class PendingProposals {
     if (pending) this.#end(sequence, pending, error, EMPTY_RESULT);
   }
 
-  /** Called when the leader has appended or rejected the proposal, or when that is unknown. */
+  /**
+   * Called with the result of sending the proposal to the leader. The result says that the proposal
+   * was appended, that it was rejected, or that its fate is unknown.
+   */
   onAppendResult(sequence: number, outcome: ProposalOutcome): void {
     const pending = this.#pending.get(sequence);
     if (!pending) return;
@@ -125,7 +129,10 @@ export class PendingProposals {
     for (const [sequence, pending] of this.#pending) this.#retryOrFailIfLost(sequence, pending);
   }
 
-  /** Sends a proposal again, or fails it, if it certainly was not and will not be committed. */
+  /**
+   * Checks whether it is certain that the proposal was not committed and never will be. If so,
+   * sends the proposal again, or fails it if it must not be sent again.
+   */
   #retryOrFailIfLost(sequence: number, pending: Pending): void {
     if (
       pending.sentTerm === 0 ||

@@ -22,9 +22,9 @@ import { estimateCost, isUrgent, weighWrite } from './write-costs.js';
  */
 const UNAUTHENTICATED_FACTOR = 16;
 /**
- * The fraction of the leader's limit on uncommitted bytes that one member's writes can use. This
- * makes members slow down their busiest callers before the leader, which cannot tell callers apart,
- * rejects any write.
+ * The fraction of the leader's limit on uncommitted bytes that one member's writes can use. With
+ * this lower limit, a member slows down its busiest callers before the leader has to reject any
+ * write. That is preferable because the leader cannot tell callers apart.
  */
 const LOG_PART = 1 / 4;
 
@@ -32,8 +32,9 @@ const LOG_PART = 1 / 4;
  * Turns a write into a command, and proposes it to the leader. All writes take this path, except
  * membership changes.
  *
- * Invariant: `done` is called exactly once. Either the write is refused here, and then it has not
- * entered the log, or it is handed to PendingProposals, which ends it.
+ * Invariant: `done` is called exactly once for each write. If this class refuses the write, it
+ * calls `done` itself, and the write has not entered the log. Otherwise it hands the write to
+ * PendingProposals, which calls `done`.
  */
 export class Proposer {
   #refused = 0;
@@ -46,12 +47,12 @@ export class Proposer {
     private readonly durations: RequestDurations,
   ) {}
 
-  /** Writes that wait for their outcome. */
+  /** The number of writes whose outcome is not known yet. */
   get pendingCount(): number {
     return this.pending.size;
   }
 
-  /** Writes that were refused, lost or timed out. */
+  /** The number of writes that were refused, were lost, or timed out. */
   get failedCount(): number {
     return this.pending.failed + this.#refused;
   }
@@ -75,8 +76,9 @@ export class Proposer {
     const invalid = writeRefusal(consensus, request.length, maxRequestBytes) ?? cost.refusal;
     if (invalid) return this.#refuse(invalid, done);
 
-    // Send a trusted caller's change of users and roles as the user root, because other members
-    // accept such a change only if it names the user who makes it (`admitForwardedCommand`).
+    // If a trusted caller changes users or roles, propose the change in the name of the user
+    // `root`. Other members accept such a change only if it names the user who makes it
+    // (`admitForwardedCommand`).
     const caller = kind === CommandKind.auth && call.caller === TRUSTED ? AS_ROOT : call.caller;
     // Read the auth revision before the write waits for admission, so that the write is rejected if
     // users or roles change in the meantime.

@@ -25,12 +25,12 @@ import type { RequestDurations } from './request-durations.js';
 const SLOW_READ_INDEX_MS = 500;
 
 /**
- * Linearizable reads: waits for a read index, and until the state machine has applied it (Raft
- * dissertation, 6.4).
+ * Makes reads linearizable. A read first obtains a read index, and then waits until the state
+ * machine has applied the log up to that index (Raft dissertation, 6.4).
  *
  * Invariant: a read that has passed the barrier sees every write that any member acknowledged
- * before the read began. It relies on no clock, because a majority confirms the leader after the
- * read has begun.
+ * before the read began. This guarantee does not depend on clocks, because a majority confirms the
+ * leader after the read has begun.
  */
 export class ReadBarrier {
   /** Counters for the metrics. */
@@ -48,12 +48,13 @@ export class ReadBarrier {
   }
 
   /**
-   * Calls back when everything that was committed before this call is applied here.
+   * Calls `done` once this member has applied everything that was committed before this call.
    *
-   * @param canSkipApply called when a majority has confirmed the leader, if entries up to
-   *   `readIndex` are not applied yet. It returns true if the caller does not need them
-   * @param call receives the times at which the leader was confirmed and the entries were applied
-   * @param begunAt clock reading (ms), if the caller has one
+   * @param canSkipApply is called if, after a majority has confirmed the leader, some entries up to
+   *   `readIndex` are not applied yet. It returns true if the caller does not need those entries
+   * @param call the object in which this method records when the leader was confirmed and when the
+   *   entries were applied
+   * @param begunAt the clock reading (ms) at which the read began. Default: now
    */
   pass(
     done: Done<void>,
@@ -117,7 +118,10 @@ interface SteppedRead<T> {
  * no faster than clients receive the responses.
  */
 export class Queries {
-  /** Reads that have become large. The first one runs, and the others wait for it. */
+  /**
+   * The functions that resume the reads that have exceeded LARGE_READ_BYTES. Only the first of
+   * these reads runs, and the others wait for it to end.
+   */
   readonly #large: (() => void)[] = [];
 
   constructor(
@@ -157,7 +161,9 @@ export class Queries {
     }
   }
 
-  /** Executes a transaction that only reads. All its ranges begin at once. */
+  /**
+   * Executes a read-only transaction. All range reads in the transaction begin at the same time.
+   */
   txn(txn: TxnRequest, call: RequestContext, done: Done<KvResult>): void {
     const open: OpenRead = (kv) => {
       kv.permissionsFor(call.caller ?? null)?.checkTxn(txn);
@@ -187,8 +193,8 @@ export class Queries {
   }
 
   /**
-   * This is a hot path. Each closure and each clock reading costs about 1 % of the throughput of
-   * gets.
+   * This is a hot path. Each closure that is created here, and each reading of the clock, lowers
+   * the throughput of single-key reads by about 1 %.
    */
   #serve(
     metricName: string,
@@ -212,9 +218,9 @@ export class Queries {
   }
 
   /**
-   * Waits until the read is linearizable. Without a leader this takes seconds, and a cancelled
-   * request must not stay in memory that long. So if the call is cancelled, `onEnd` is called
-   * early, with `undefined` as its argument.
+   * Waits until the read can be served linearizably, and then calls `onEnd`. If there is no leader,
+   * the wait takes seconds, and a cancelled request must not stay in memory that long. So if the
+   * call is cancelled, `onEnd` is called early, with `undefined` as its argument.
    */
   #confirm(call: RequestContext, now: number, onEnd: OnConfirmed): void {
     const isRevoked = call.caller?.isRevoked;
@@ -261,10 +267,11 @@ export class Queries {
   }
 
   /**
-   * Runs the first step of a read, which is enough for most reads. If the memory budget has no room
-   * for the result, the result is discarded and the read is repeated later. The step has no time
-   * limit. With a limit, a garbage collection pause could use up the time, and a small read would
-   * then be treated as a long one and wait behind the other long reads.
+   * Runs the first step of a read. Most reads finish in this step. If the memory budget has no room
+   * for the result, the result is discarded and the read is repeated later.
+   *
+   * The step has no time limit. If it had one, a garbage collection pause could use up the time,
+   * and a small read would then be treated as a long one and wait behind the other long reads.
    */
   #firstStep(
     call: RequestContext,
@@ -292,8 +299,8 @@ export class Queries {
   }
 
   /**
-   * Starts a read that needs several steps. It waits until few other such reads are in flight, and
-   * until clients have received the earlier results.
+   * Starts a read that needs several steps. The read first waits until admission control has room
+   * for another long read, and until clients have received the results of earlier reads.
    */
   #beginLong(call: RequestContext, done: Done<KvResult>, open: OpenRead): void {
     const { budget = MEMBER_BUDGET } = call;
@@ -363,7 +370,7 @@ export function runHash(
   });
 }
 
-/** Returns null if `open` failed, after calling `done` with the error. */
+/** Returns the result of `open`. If `open` throws, passes the error to `done` and returns null. */
 function opened<T>(
   open: (kv: KvStateMachine) => T,
   kv: KvStateMachine,
@@ -378,8 +385,8 @@ function opened<T>(
 }
 
 /**
- * Returns null if the read needs more steps. Returns undefined if it failed, after calling `done`
- * with the error.
+ * Runs one step of the read. Returns the result if the read has finished, or null if it needs more
+ * steps. If the step throws, passes the error to `done` and returns undefined.
  */
 function stepped<T>(read: SteppedRead<T>, done: Done<never>, slice?: Slice): T | null | undefined {
   try {

@@ -22,7 +22,8 @@ export function requestMetricName(kind: CommandKind, request: Uint8Array): strin
 }
 
 /**
- * How long clients wait for this member, in seconds, by type of request, with the buckets of etcd.
+ * Histograms of how long clients wait for this member to respond, in seconds, for each type of
+ * request. The histogram buckets are the same as in etcd.
  */
 export class RequestDurations extends OutcomeHistograms {
   constructor(private readonly clock: Clock) {
@@ -36,7 +37,7 @@ export class RequestDurations extends OutcomeHistograms {
    * outcome is known.
    *
    * @param type see requestMetricName
-   * @param arrivedAt clock reading (ms)
+   * @param arrivedAt the clock reading (ms) at which the request arrived
    */
   timed(type: string, done: Done<KvResult>, arrivedAt: number): Done<KvResult> {
     return (error, result) => {

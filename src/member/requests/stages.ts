@@ -3,10 +3,12 @@ import type { RequestProgress } from '../../rpc/handlers.js';
 import type { RequestStages } from '../calls.js';
 
 /**
- * The stages of a request. If the request failed, the remaining time is attributed to the stage
- * that it did not complete. Empty if the request has neither written nor read keys.
+ * Returns how long each stage of a request took. If the request failed, all time after its last
+ * completed stage is attributed to the next stage. The result is empty if the request has neither
+ * written nor read keys.
  *
- * @param begunAt clock reading (ms), like `endedAt`
+ * @param begunAt the clock reading (ms) at which the request began
+ * @param endedAt the clock reading (ms) at which the request ended
  */
 export function measureStages(
   { logIndex, confirmedAt, appliedAt }: RequestProgress,

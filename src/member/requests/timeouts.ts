@@ -1,11 +1,12 @@
 import type { MemberContext } from '../context.js';
 
-/** How often requests that have timed out are ended, in ms. */
+/** How often the member checks for requests that have timed out, in ms. */
 const TIMEOUT_POLL_MS = 100;
 
 /**
- * Runs until the member stops, and fails writes and reads whose deadline has passed. It never waits
- * for the disk, which may hang. Lease renewals and queries time out in `Leases.run`.
+ * Periodically fails the writes and reads whose deadline has passed, until the member stops. This
+ * loop never waits for the disk, because the disk may hang. The timeouts of lease renewals and
+ * lease queries are handled in `Leases.run` instead.
  */
 export async function runRequestTimeouts(
   { clock, consensus }: MemberContext,

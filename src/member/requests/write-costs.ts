@@ -6,14 +6,17 @@ import type { Write, WriteCost } from '../../kv/txn-cost.js';
 import type { RequestOp } from '../../rpc/generated/etcdserverpb.js';
 import type { KvReader } from '../context.js';
 
-/** A write that reaches any one of these costs fills the whole write lane of admission control. */
+/**
+ * If a write's cost reaches any one of the next three values, that write alone uses the whole
+ * capacity of the lane for writes in admission control.
+ */
 const FULL_COPIED_BYTES = 128 * 1024 * 1024;
 const FULL_READ_BYTES = 1024 * 1024 * 1024;
 const FULL_VISITED_KEYS = 10_000_000;
 
 const NO_COST: WriteCost = { copiedBytes: 0, visitedKeys: 0, readBytes: 0, refusal: null };
 
-/** What a write costs beyond the size of its request. */
+/** Estimates what a write costs in addition to the size of its request. */
 export function estimateCost(
   kv: KvReader,
   write: Write | undefined,
@@ -31,7 +34,8 @@ export function estimateCost(
 /**
  * The weight of a write for admission control.
  *
- * @param sizePart the fraction of the lane that the request fills by its size
+ * @param sizePart the fraction of the admission lane's capacity that the write would use if only
+ *   the size of its request counted
  */
 export function weighWrite(cost: WriteCost, sizePart = 0): number {
   const part = Math.max(
@@ -44,8 +48,8 @@ export function weighWrite(cost: WriteCost, sizePart = 0): number {
 }
 
 /**
- * Whether a write must not wait behind puts. This includes the deletion of a single key, because
- * that is how a lock is released.
+ * Whether a write is urgent, which means that it must not wait behind puts. For example, deleting a
+ * single key is urgent, because that is how a lock is released.
  */
 export function isUrgent(kind: CommandKind, write: Write | undefined): boolean {
   if (!write) return kind !== CommandKind.put && kind !== CommandKind.leaseGrant;

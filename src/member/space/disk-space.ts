@@ -9,39 +9,40 @@ import { transferToBest } from '../membership/membership.js';
 import type { SpaceReclaimer } from './space-reclaimer.js';
 
 /**
- * The disk has enough space again when this many times the reserve is free. This margin is larger
- * than the fluctuation that a LevelDB compaction causes.
+ * A disk that was low on space counts as recovered once its free space reaches the reserve
+ * multiplied by this factor. The margin is larger than the fluctuation in free space that a LevelDB
+ * compaction causes.
  */
 const RECOVERED = 1.5;
 /**
- * Voters that have not responded for this many election timeouts count as down. Before that, they
- * may be restarting.
+ * A voter counts as down once it has not responded for this many election timeouts. A shorter
+ * silence may only mean that the voter is restarting.
  */
 const TIMEOUTS_UNTIL_DOWN = 10;
 
 /**
- * Measures the free disk space of this member. If it is below the reserve, the member logs a
- * warning, and asks the other voters whether they have enough space. If the voters with enough
- * space are a majority without this member, this member stops before one of its disk writes fails.
- * Otherwise the cluster needs this member, and NoSpaceAlarm rejects writes.
+ * Measures the free disk space of this member. If the free space is below the reserve, the member
+ * logs a warning, and asks the other voters whether they have enough space. If the voters with
+ * enough space form a majority without this member, this member stops before its disk is so full
+ * that a write fails. Otherwise the cluster needs this member, and NoSpaceAlarm rejects writes.
  *
- * Invariant: the member stops only if, in a single call of `step`, enough other voters to form a
- * majority of all voters have answered that they have space. A voter that does not answer never
- * counts as having space.
+ * Invariant: the member stops only if a majority of all voters have answered, within a single call
+ * of `step`, that they have space. Neither the member itself nor a voter that does not answer
+ * counts toward that majority.
  */
 export class DiskSpace {
-  /** The last measurement, or Infinity before the first one. */
+  /** The free disk space as last measured, or Infinity if it has not been measured yet. */
   freeBytes = Infinity;
-  /** Free space is below the reserve, or fell below it and has not recovered yet. */
+  /** Whether the free space has fallen below the reserve and has not recovered (see RECOVERED). */
   isLow = false;
   #fileBytes = 0;
-  /** The size of the records that were in the files when they were measured. */
+  /** The size of the records that the key space's files held when `#fileBytes` was measured. */
   #measuredRecordBytes = 0;
   #lacksMajority = false;
   /**
-   * The clock reading (ms) since which this member has been waiting to stop for lack of space. It
-   * waits because too few other voters have answered that they have space. Null if the member is
-   * not waiting, or has no leader.
+   * A member that is out of disk space cannot stop until enough other voters have answered that
+   * they have space. This is the clock reading (ms) at which this member began to wait for those
+   * answers. It is null if the member is not waiting, or has no leader.
    */
   #silentSince: number | null = null;
 
@@ -57,15 +58,18 @@ export class DiskSpace {
   ) {}
 
   /**
-   * The size of the key space's files plus the records added since the last measurement. The
-   * measurement alone is not enough, because it can be seconds old, and in that time a new member
-   * can receive all its data.
+   * The last measured size of the key space's files, plus the size of the records added since then.
+   * The measurement alone is not enough, because it can be seconds old, and in that time a new
+   * member can receive all its data.
    */
   get dbSizeBytes(): number {
     return this.#fileBytes + Math.max(0, this.context.kv().bytes - this.#measuredRecordBytes);
   }
 
-  /** Whether this member is needed for a majority of voters that have enough disk space. */
+  /**
+   * Whether the cluster needs this member, because the other voters that have enough disk space do
+   * not form a majority without it.
+   */
   get isNeeded(): boolean {
     const { isVoter, otherVoters } = this.context.consensus;
     return isVoter && (this.#lacksMajority || otherVoters.length === 0);
@@ -79,7 +83,10 @@ export class DiskSpace {
     this.freeBytes = await this.reclaimer.freeBytes();
   }
 
-  /** Measures the free space and reacts. Called periodically. */
+  /**
+   * Measures the free space. If it is low, asks the other voters about their space, and may stop
+   * this member. Called periodically.
+   */
   async step(): Promise<void> {
     const { clock, consensus, electionTimeoutMs, reserveBytes } = this.context;
     if (reserveBytes === 0) return;
@@ -98,8 +105,8 @@ export class DiskSpace {
     const { configuration } = consensus;
     const canLeave = hasQuorum(configuration, (id) => withSpace.includes(id));
     const now = clock.now();
-    // Count the time for which voters are silent only while there is a leader. Without a leader,
-    // this member may be the one that is cut off.
+    // The silence of other voters counts only while this member has a leader. If it has no leader,
+    // this member itself may be the one that is cut off.
     const isSilent = isExhausted && !canLeave && consensus.hasActiveLeader();
     this.#silentSince = isSilent ? (this.#silentSince ?? now) : null;
     const areDown = now - (this.#silentSince ?? now) >= TIMEOUTS_UNTIL_DOWN * electionTimeoutMs;
@@ -117,7 +124,7 @@ export class DiskSpace {
     this.leave(new MemberError('MEMBER_DISK_FULL', text));
   }
 
-  /** Responds to a peer whose disk is almost full. */
+  /** Tells a peer whose disk is almost full whether this member has enough disk space. */
   async answer(): Promise<DiskSpaceResponse> {
     await this.#checkFreeSpace();
     return { hasSpace: !this.isLow };

@@ -11,9 +11,12 @@ import type { Propose } from '../calls.js';
 import type { MemberContext } from '../context.js';
 import type { DiskSpace } from './disk-space.js';
 
-/** Additional bytes that a write needs on disk, as in etcd. */
+/** The bytes that a write is assumed to need on disk in addition to its data, as in etcd. */
 const CHANGE_OVERHEAD_BYTES = 256;
-/** Below this fraction of the quota and of the maximum memory, the member clears its alarm. */
+/**
+ * The member clears its alarm when its usage is below this fraction of both the quota and the
+ * memory limit.
+ */
 const CLEAR_BELOW = 0.9;
 /**
  * How many copies of a write can be on disk: one in the log, one in the key space, and one more
@@ -25,7 +28,8 @@ const COPIES = 3;
  */
 const TIMEOUTS_UNTIL_DOWN = 10;
 /**
- * The maximum number of rejected writes that wait for the alarm. Each keeps its request in memory.
+ * The maximum number of rejected writes whose response is delayed until the alarm is raised. The
+ * number is limited because each of these writes keeps its request in memory.
  */
 const MAX_WAITING_WRITES = 16;
 
@@ -40,7 +44,8 @@ const MAX_WAITING_WRITES = 16;
  */
 export class NoSpaceAlarm {
   /**
-   * Callbacks that wait for the current change of an alarm, or null if no change is in progress.
+   * The callbacks to call when the alarm change in progress ends, or null if no alarm is being
+   * raised or cleared.
    */
   #waiting: (() => void)[] | null = null;
   /** Size of the writes that were accepted since the free space was measured. */
@@ -53,8 +58,8 @@ export class NoSpaceAlarm {
   ) {}
 
   /**
-   * Reserves space for a write before it is appended to the log. Returns the error if there is too
-   * little, and may raise the alarm.
+   * Reserves space for a write before it is appended to the log. If there is too little space,
+   * returns an error and may also raise the alarm.
    */
   reserveSpace(kind: CommandKind, request: Uint8Array, copiedBytes = 0): KvError | null {
     const { reserveBytes } = this.context;
@@ -63,8 +68,8 @@ export class NoSpaceAlarm {
     const fitsDisk =
       this.diskSpace.freeBytes - COPIES * this.#acceptedBytes >= reserveBytes ||
       !this.diskSpace.isNeeded;
-    // A restore may be the way to recover from an exceeded quota, so only disk space limits its
-    // upload.
+    // Restoring a backup may be the way to recover from an exceeded quota. So the upload of the
+    // backup is limited only by the free disk space.
     const fits = fitsDisk && (kind === CommandKind.restore || this.#shortage(1, cost) === null);
     if (fits || !takesSpace(kind, request)) return null;
     this.#acceptedBytes -= cost;
@@ -75,8 +80,9 @@ export class NoSpaceAlarm {
   }
 
   /**
-   * Calls back when the current change of the alarm is applied or has failed. Calls back at once if
-   * there is no change, no leader to apply it, or too many callbacks wait already.
+   * Calls `callback` when the alarm change in progress has been applied or has failed. Calls it at
+   * once if no change is in progress, if there is no leader to apply the change, or if too many
+   * callbacks are already waiting.
    */
   afterChange(callback: () => void): void {
     const hasLeader = this.context.consensus.leaderId !== null;
@@ -97,8 +103,8 @@ export class NoSpaceAlarm {
   }
 
   /**
-   * Like `step`, but first waits for any alarm change in progress, and then for the change that it
-   * makes itself. Never rejects.
+   * Waits for any alarm change in progress, calls `step`, and then waits for any alarm change that
+   * `step` has started. The returned promise never rejects.
    */
   async update(): Promise<void> {
     const changed = () => new Promise<void>((resolve) => this.afterChange(resolve));
@@ -113,9 +119,9 @@ export class NoSpaceAlarm {
   }
 
   /**
-   * Returns the resource of which the member uses at least the fraction `part` of its limit, or
-   * null if there is none. The disk is returned if it is almost full and the cluster needs this
-   * member.
+   * Returns the resource that this member is short of, or null if there is none. The member is
+   * short of quota or memory if its usage is at least `part` times the limit. It is short of disk
+   * space if its disk is almost full and the cluster needs this member.
    */
   #shortage(part: number, moreBytes = 0): 'quota' | 'memory' | 'disk' | null {
     const { kv, quotaBytes = Infinity, maxMemoryBytes = Infinity } = this.context;
@@ -146,8 +152,8 @@ export class NoSpaceAlarm {
   }
 
   /**
-   * Proposes to raise or clear an alarm. The proposal is dropped if there is no leader within an
-   * election timeout, because the reason for it may no longer hold by then.
+   * Proposes to raise or clear an alarm. The proposal is dropped if no leader becomes available
+   * within an election timeout, because the reason for the proposal may no longer hold by then.
    */
   #set(
     action: number,

@@ -3,23 +3,25 @@ import type { KvStoreOnDisk } from '../../storage/kv-store.js';
 
 const MIB = 1024 * 1024;
 /**
- * An open view (a LevelDB snapshot) prevents LevelDB from freeing removed data. A view may retain
- * as many removed bytes as the view's own size, plus this many.
+ * An open view (a LevelDB snapshot) prevents LevelDB from freeing removed data. The removed data
+ * that a view retains may exceed the size of the view itself by at most this many bytes.
  */
 const KEPT_BYTES = 64 * MIB;
 /** The bytes that a view may retain when its reader has stalled or the disk is almost full. */
 const LEAST_KEPT_BYTES = 4 * MIB;
 const STALLED_AFTER_MS = 30_000;
 
-/** A backup, or a snapshot for a peer, that is being read. */
+/**
+ * A view of the key space that is being read to create a backup or to send a snapshot to a peer.
+ */
 export class OpenView {
-  /** The reason why the member closed the view, or null if it has not. */
+  /** The reason why the member closed the view, or null if the member has not closed it. */
   expiry: string | null = null;
-  /** The last compaction that was complete when the view was opened. */
+  /** The revision of the last compaction that had finished when the view was opened. */
   readonly compaction: number;
   readonly #dataBytes: number;
   readonly #writtenBytes: number;
-  /** The clock reading (ms) at which `limit` first ran after the view was last read. */
+  /** The clock reading (ms) of the first call to `limit` since the last read from the view. */
   #idleSince = Infinity;
 
   constructor(
@@ -40,8 +42,9 @@ export class OpenView {
   async limit(now: number, isDiskLow: boolean): Promise<void> {
     this.#idleSince = Math.min(this.#idleSince, now);
     const isStalled = now - this.#idleSince >= STALLED_AFTER_MS;
-    // The view retains the data that existed when it was opened or were written since, minus the
-    // data in use now. This includes rewritten chunks and leases.
+    // To find how much removed data the view retains, add the bytes written since the view was
+    // opened to the bytes that existed then, and subtract the bytes in use now. The result includes
+    // the old copies of chunks and leases that were rewritten.
     const keptBytes =
       this.#dataBytes + this.store.writtenBytes - this.#writtenBytes - this.kv.bytes;
     if (keptBytes <= (isStalled || isDiskLow ? LEAST_KEPT_BYTES : this.#dataBytes + KEPT_BYTES)) {
@@ -60,8 +63,8 @@ export class OpenView {
  */
 export class OpenViews extends Set<OpenView> {
   /**
-   * The revision of the last compaction whose removed data no open view retains, or Infinity if no
-   * view is open.
+   * The revision of the last compaction that finished before the oldest open view was opened. No
+   * view retains the data that this compaction removed. The value is Infinity if no view is open.
    */
   get compaction(): number {
     return Math.min(...Array.from(this, (view) => view.compaction));

@@ -5,7 +5,7 @@ import type { MemberContext } from '../context.js';
 import type { KeySpace } from '../member-disk.js';
 
 const MIB = 1024 * 1024;
-/** With less garbage than this in the whole key space, searching for it is not worthwhile. */
+/** If the whole key space has less garbage than this, searching for garbage is not worthwhile. */
 const MIN_GARBAGE_BYTES = MIB;
 /**
  * A part of the key space is rewritten when this fraction of it is garbage, so at most three bytes
@@ -13,27 +13,28 @@ const MIN_GARBAGE_BYTES = MIB;
  */
 const MIN_GARBAGE_PART = 0.25;
 /**
- * The reclaimer does nothing while the garbage in the whole key space is below both
- * MIN_GARBAGE_PART of the files and this fraction of the free disk space.
+ * The reclaimer does nothing while the garbage in the whole key space is below both of these
+ * limits: this fraction of the free disk space, and MIN_GARBAGE_PART times the size of the files.
  */
 const TOLERATED_PART_OF_FREE_SPACE = 0.01;
 /**
- * One step of rewriting is assumed to need at most as much free space as the data in use, plus this
- * many bytes for the latest writes.
+ * The free space that one step of rewriting needs is assumed to be at most the size of the data in
+ * use plus this many bytes. The extra bytes leave room for the latest writes.
  */
 const SPARE_STEP_BYTES = 16 * MIB;
 
 /**
- * Returns the space of compacted history to the file system (docs/decisions/0017). It divides the
- * key space into parts by revision, compares the size of each part's files with the data in use,
- * and rewrites the parts with much garbage, one in each step. It does not save its progress,
- * because after a restart the same comparison finds the remaining garbage.
+ * Gives the disk space that compacted history occupies back to the file system
+ * (docs/decisions/0017). The reclaimer divides the key space into parts by revision. For each part,
+ * it compares the size of the files with the size of the data still in use. The difference is
+ * garbage. It then rewrites the parts that contain a lot of garbage, one part per step. It does not
+ * save its progress, because after a restart the same comparison finds the remaining garbage.
  *
  * Invariant: at most one step runs at a time, and a step begins only if a fresh measurement shows
  * that the disk has enough free space for it.
  */
 export class SpaceReclaimer {
-  /** The last compaction whose space was returned. */
+  /** The last compaction for which the reclaimer has finished reclaiming disk space. */
   #done: { readonly kv: KvStateMachine; readonly compaction: number } | null = null;
   /** The free space before the current step, and how much of it the step may use. */
   #step: { readonly freeBytes: number; readonly neededBytes: number } | null = null;
@@ -60,17 +61,17 @@ export class SpaceReclaimer {
   }
 
   /**
-   * Reclaims the space freed by new compactions. It is called periodically, so it retries if the
-   * disk had too little space or a view retained the history. Resolves to whether the files may
-   * have changed.
+   * Reclaims the disk space of the history that was compacted since the last successful call. If
+   * the disk has too little free space, or an open view still retains that history, the next
+   * periodic call tries again. Resolves to true if the files may have changed.
    */
   async reclaim(): Promise<boolean> {
     const { kv, views } = this.keySpace;
     const compaction = Math.min(kv.compaction.flushed, views.compaction);
     if (this.#done?.kv === kv && compaction <= this.#done.compaction) return false;
     const hasGarbage = await this.#hasGarbage();
-    // After a restore, rewrite the other tables too, because the deleted blocks of the uploaded
-    // backup still take space there.
+    // After a restore, also rewrite the tables other than `revision`, because the deleted blocks of
+    // the uploaded backup still take up space in them.
     const isRestored = this.#done?.kv !== kv && kv.timeline.restores.length > 0;
     if (hasGarbage && !(await this.#rewrite(MIN_GARBAGE_PART, isRestored))) return false;
     this.#done = { kv, compaction };
@@ -97,7 +98,10 @@ export class SpaceReclaimer {
     if (!(await this.#rewrite(-Infinity, true))) throw noSpace();
   }
 
-  /** Runs one pass at a time. Resolves to false if the pass ended for lack of free space. */
+  /**
+   * Runs a pass over the key space once all earlier passes have ended. Resolves to false if the
+   * pass stopped early for lack of free space.
+   */
   #rewrite(minGarbagePart: number, withOtherTables: boolean): Promise<boolean> {
     const pass = (store: KvStoreOnDisk) => this.#pass(store, minGarbagePart, withOtherTables);
     const result = this.#lastPass.then(async () => (await this.keySpace.withStore(pass)) ?? true);

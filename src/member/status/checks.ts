@@ -18,7 +18,7 @@ export interface Named {
   readonly name: string;
 }
 
-/** A member that answers. */
+/** A member that has responded to the request for its status. */
 interface Report extends Named {
   readonly status: MemberStatus;
   readonly isUnhealthy: boolean;
@@ -36,13 +36,16 @@ export interface Cluster extends Reports {
   readonly hasMajority: boolean;
   readonly tolerance: number;
   readonly zones: readonly Zone[];
-  /** The voters that cannot stop without costing the cluster its healthy majority. */
+  /**
+   * The indispensable voters. If any one of them stops, the healthy voters no longer form a
+   * majority.
+   */
   readonly needed: readonly Named[];
 }
 
 /**
- * Returns the findings that are valid even if only some members were asked. The metrics use this
- * function, because they ask only the local member.
+ * Returns the findings that are valid even if only some members were asked for their status. The
+ * metrics use this function, because they are based on the local member's status alone.
  */
 export function checkReports(cluster: Reports): Finding[] {
   return [alarms, ownReports, backups].flatMap((check) => [...check(cluster)]);
@@ -83,8 +86,8 @@ function* alarms({ members, reports }: Reports): Generator<Finding> {
 }
 
 /**
- * @param ids the ids of the members with the alarm. As in etcd, the members need not exist, and an
- *   id may be 0
+ * @param ids the ids of the members for which the alarm is raised. As in etcd, an id may be 0 or
+ *   belong to no existing member
  */
 export function alarmFinding(
   code: FindingCode,
@@ -101,8 +104,8 @@ function* ownReports({ reports }: Reports): Generator<Finding> {
   for (const member of reports) {
     const { findings, errors, secondClusterUrl: url } = member.status;
     if (url) yield finding('SECOND_CLUSTER', `split brain: a second cluster answers at ${url}`);
-    // Members that run 0.3.0 or etcd report no findings, only error texts. Turn those into
-    // findings.
+    // Members that run raftkv 0.3.0 or etcd report only error texts, and no findings. Turn those
+    // texts into findings.
     const all =
       findings.length > 0 ? findings : errors.map((text) => finding('REPORTED_ERROR', text));
     for (const own of all.filter(({ subject }) => subject !== 'alarms')) {
@@ -163,8 +166,8 @@ function memberProblem(member: DescribedMember, appliedIndex: number): Finding |
   const isSelfManaged = phase !== '';
   if (status === undefined) {
     if (!isLearner) return report(isSelfManaged ? 'REPLICA_DOWN' : 'VOTER_DOWN', 'does not answer');
-    // In a self-managed cluster, a silent learner is reported only if it should be running, because
-    // learners come and go with each deployment.
+    // In a self-managed cluster, learners come and go with each deployment. So a learner that does
+    // not answer is reported only if its phase is `running`.
     return isSelfManaged && phase !== 'running' ? null : report('LEARNER_DOWN', 'does not answer');
   }
   if (status.leaderId === 0n) {
@@ -206,9 +209,10 @@ function* voters({ members, wantedVoters, hasMajority, needed }: Cluster): Gener
 }
 
 /**
- * Reports whether the cluster survives the loss of each zone. Without `--zone`, members are grouped
- * by host, and the report is omitted if there is only one host or if no host has more than one
- * voter, because it would add nothing to the summary.
+ * Reports for each zone whether the cluster would survive its loss. Members without `--zone` are
+ * grouped by host instead. If no member has a zone, the report is omitted when there is only one
+ * host or when no host has more than one voter. In those cases it would add nothing to the summary
+ * of the cluster's health.
  */
 function* zones({ zones: all, tolerance }: Cluster): Generator<Finding> {
   const isShared = all.length > 1 && all.some(({ voters }) => voters > 1);
@@ -230,8 +234,8 @@ function* versions({ reports }: Cluster): Generator<Finding> {
 }
 
 /**
- * Reports addresses in discovery that belong to no member. Skipped while a member is down, because
- * such an address may belong to that member.
+ * Reports addresses that discovery returns but that belong to no known member. The check is skipped
+ * while a member is down, because such an address may belong to that member.
  */
 function* discovery({ members, reports }: Cluster): Generator<Finding> {
   if (reports.length < members.length) return;
@@ -246,7 +250,9 @@ function* discovery({ members, reports }: Cluster): Generator<Finding> {
   }
 }
 
-/** The member's name, or its id if it has never started. */
+/**
+ * Returns the member's name. If the member has never started and so has no name, returns its id.
+ */
 export function shownName({ id, name }: Named): string {
   return name || formatId(id);
 }

@@ -23,7 +23,7 @@ const BESIDE_RECORDS_BYTES = 4 * 1024;
 /** Probes and metrics reuse a health check that is at most this many election timeouts old. */
 const RECENT_CHECK_TIMEOUTS = 5;
 
-/** Describes this member to its peers, and all members to clients. */
+/** Reports the status of this member to its peers, and the status of all members to clients. */
 export class StatusReporter {
   /** See `MemberStatus.second_cluster_url` in proto/status.proto. */
   secondClusterUrl = '';
@@ -71,9 +71,10 @@ export class StatusReporter {
   }
 
   /**
-   * Describes all members. Those that do not respond within an election timeout have no status. The
-   * leader runs a health check, which appends an empty entry. If `check` is `recent`, the leader
-   * reuses the entry of a recent check instead, if there is one.
+   * Describes all members. A member that does not respond within an election timeout is listed
+   * without a status. The leader is also asked to run a health check, for which it appends an empty
+   * entry. If `check` is `recent` and the leader has appended such an entry recently, it reuses
+   * that entry.
    */
   async describeMembers(check: 'new' | 'recent' = 'new'): Promise<readonly DescribedMember[]> {
     const { kv, consensus, heartbeatIntervalMs, electionTimeoutMs } = this.context;
@@ -149,8 +150,8 @@ export class StatusReporter {
   }
 
   /**
-   * Answers a status request. Reads the log indexes before the health check, because the entry that
-   * the check appends would make the other members seem to lag.
+   * Answers a status request. The log indexes are read before the health check runs. Otherwise they
+   * would include the entry that the check appends, and the other members would seem to lag.
    */
   async answer(healthMaxAgeMs: number): Promise<MemberStatus> {
     const status = this.describe();
@@ -229,7 +230,7 @@ export class StatusReporter {
   }
 }
 
-/** Returns `members`, followed by a record without a name for each id that is not among them. */
+/** Returns `members`, plus one unnamed record for each id in `ids` that is not in `members`. */
 function withUnknown(members: readonly MemberRecord[], ids: readonly bigint[]): MemberRecord[] {
   const unknown = [...new Set(ids)].filter((id) => !members.some((member) => member.id === id));
   return [...members, ...toMemberRecords({ voters: unknown, learners: [] })];

@@ -16,7 +16,7 @@ const POLL_MS = 5;
  * health queries writes nothing.
  */
 export class HealthCheck {
-  /** The latest empty entry, and when (clock, ms) it was appended. */
+  /** The latest empty entry, and the clock reading (ms) at which it was appended. */
   #entry = { term: 0, index: 0, at: -Infinity };
 
   constructor(
@@ -40,8 +40,8 @@ export class HealthCheck {
     const isAwaited = (id: bigint): boolean => {
       const { isHealthy, stalledMs, storedIndex } = consensus.memberHealth(id);
       // Wait for healthy members to store the entry. Just after an election, no follower counts as
-      // healthy yet, so also wait for each voter until it has been stalled long enough to count as
-      // unhealthy.
+      // healthy yet. So also wait for any voter that has not yet been stalled long enough to count
+      // as unhealthy.
       const isUndecided = hasVote(consensus.configuration, id) && stalledMs < limitMs;
       return storedIndex < entry.index && (isHealthy || isUndecided);
     };
@@ -50,15 +50,15 @@ export class HealthCheck {
       if (health === undefined || clock.now() >= at + limitMs) return health;
       const isWaiting = allMemberIds(consensus.configuration).some(isAwaited);
       const isComplete = clock.now() >= entry.at + limitMs || !isWaiting;
-      // If the majority seems to be lost, keep polling until the time limit. This process may have
-      // been suspended, and then all other members seem to have failed until it has read their
-      // replies.
+      // If the majority seems to be lost, keep polling until the time limit. This process may just
+      // have been suspended. In that case, all other members seem to have failed until this process
+      // has read their replies.
       if (isComplete && health.tolerance >= 0) return health;
     }
   }
 }
 
-/** What the leader knows now. Undefined on other members. */
+/** The health of the cluster as the leader sees it now. Undefined if this is not the leader. */
 export function currentHealth(consensus: RaftStatus): ClusterHealth | undefined {
   if (!consensus.isLeader || consensus.isStopped) return undefined;
   const isHealthy = (id: bigint) => consensus.memberHealth(id).isHealthy;

@@ -6,8 +6,8 @@ import { remedyFor } from './findings.js';
 import { judge } from './verdict.js';
 
 /**
- * How many election timeouts pass without a leader before the lost majority is first reported, and
- * how many pass between two reports.
+ * A lost majority is first reported after FIRST_REPORT_TIMEOUTS election timeouts without a leader.
+ * The report is then repeated every NEXT_REPORT_TIMEOUTS election timeouts.
  */
 const FIRST_REPORT_TIMEOUTS = 5;
 const NEXT_REPORT_TIMEOUTS = 60;
@@ -22,8 +22,8 @@ export function missingVoters(members: readonly DescribedMember[]): string[] {
 }
 
 /**
- * Reports a lost majority. Only an operator may repair the cluster, because the missing voters may
- * merely be partitioned and continue without this member.
+ * Reports that the majority is lost, but leaves the repair of the cluster to an operator. The
+ * missing voters might only be cut off from this member, and might still be running without it.
  */
 export async function runMajorityCheck(
   context: MemberContext,

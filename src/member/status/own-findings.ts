@@ -1,4 +1,4 @@
-/* The findings that a member can make without asking others. It sends them with its status. */
+/* The problems that a member can find without asking others. They are sent with its status. */
 import type { Owner } from '../../admission/callers.js';
 import { AlarmType } from '../../kv/alarms.js';
 import { shortText } from '../../lib/logger.js';
@@ -48,7 +48,10 @@ function shedding({ user, host }: Owner): Finding {
   return finding('SHEDDING_LOAD', `overloaded, refuses requests of ${caller}`);
 }
 
-/** `StatusResponse.errors`. etcd's tools report a member with such an error as unhealthy. */
+/**
+ * Returns the value of `StatusResponse.errors`. If the list is not empty, etcd's tools report the
+ * member as unhealthy.
+ */
 export function etcdErrors(maintenance: Limits): string[] {
   // This is the protobuf text format, as in etcd.
   const alarms = maintenance.alarms().map(({ memberId, type }) => {

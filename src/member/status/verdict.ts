@@ -1,6 +1,6 @@
 /*
- * The only place that judges the health of a cluster. All other code shows this verdict or acts on
- * it.
+ * This is the only module that judges the health of a cluster. All other code just shows the
+ * resulting verdict or acts on it.
  */
 import { isVoter } from '../../kv/members.js';
 import { groupBy } from '../../lib/group-by.js';
@@ -33,8 +33,9 @@ const isLed = ({ status }: DescribedMember) => status !== undefined && status.le
 export function judge(members: readonly DescribedMember[], wantedVoters = 0): Verdict {
   const sets = votersAmong(members);
   const voters = members.filter(isVoter);
-  // If a majority has a leader, count only the members that have a leader as present. A member that
-  // answers but has no leader is then partitioned, or belongs to another timeline.
+  // If a majority of the voters has a leader, a member counts as present only if it has a leader
+  // too. A member that answers but has no leader must be partitioned, or belong to another
+  // timeline.
   const isPresent = failureTolerance(sets, isLed) >= 0 ? isLed : answers;
   const isHealthy = (member: DescribedMember) => isPresent(member) && !member.isUnhealthy;
   const survivesLoss = (lost: readonly DescribedMember[]) =>
@@ -43,9 +44,9 @@ export function judge(members: readonly DescribedMember[], wantedVoters = 0): Ve
   const tolerance = failureTolerance(sets, isHealthy);
   const serves = tolerance >= 0 && voters.some(isLed);
   const isJoint = voters.some(({ voteChange }) => voteChange !== '');
-  // Warn about voters that the cluster cannot afford to lose only if a voter is unhealthy or the
-  // voters are changing. Otherwise a healthy cluster of one or two voters, which can never survive
-  // a loss, would always get this warning.
+  // One finding warns about voters that the cluster cannot afford to lose. Report it only while a
+  // voter is unhealthy or the set of voters is changing. Otherwise a healthy cluster of one or two
+  // voters would always get this warning, because it can never survive the loss of a voter.
   const isComplete = voters.every(isHealthy) && !isJoint;
   const zones = describeZones(members, survivesLoss);
   const findings = checkCluster({

@@ -14,7 +14,7 @@ import {
 /** The maximum number of revisions in one notification, as in etcd. */
 const MAX_BATCH_REVISIONS = 1000;
 
-/** The maximum number of changes read, and of bytes sent, in one turn of the event loop. */
+/** How many changes may be read and how many bytes may be sent in one turn of the event loop. */
 export const TURN_CHANGES = 1000;
 export const TURN_BYTES = 1024 * 1024;
 
@@ -29,8 +29,8 @@ export class TurnBudget {
   }
 
   /**
-   * A measure of the spent budget, meaningful only as a difference between two readings. It grows
-   * by about 1 when the budget of a whole turn is spent.
+   * Measures how much of the budget has been spent. Only the difference between two readings is
+   * meaningful. The value grows by about 1 when the budget of a whole turn is spent.
    */
   get spentPart(): number {
     return -this.changes / TURN_CHANGES - this.bytes / TURN_BYTES;
@@ -72,7 +72,7 @@ function readKey(log: ChangeLog, watch: HubWatch, current: number, budget: TurnB
   const { prevKv } = watch.request;
   let through = 0;
   for (const change of changes) {
-    // End the batch only where a new revision begins, because it must contain complete revisions.
+    // End the batch only where a new revision begins, because a batch must not split a revision.
     if (prevKv && budget.bytes <= 0 && through > 0 && change.revision > through) {
       return { events, through };
     }

@@ -20,10 +20,10 @@ interface Hold {
 }
 
 /**
- * Protects history from compaction for watches that were up to date, but must now read a large
- * revision from history. Such a watch has fallen behind through no fault of its client. So
- * compactions must not remove the events or previous values that it needs until it is synced again.
- * The protection for one watch is called a hold.
+ * Protects history from compaction on behalf of watches. When a synced watch has to read a large
+ * revision from history, it falls behind through no fault of its client. So until the watch is
+ * synced again, compactions must not remove the events or previous values that it needs. The
+ * protection for one watch is called a hold.
  */
 export class HeldHistory {
   readonly #holds = new Map<HubWatch, Hold>();

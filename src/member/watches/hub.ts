@@ -22,7 +22,10 @@ import {
 } from './watch.js';
 import { WatchIndex } from './watch-index.js';
 
-/** The clock is read only once per this many watches or changes, because this is a hot path. */
+/**
+ * How many watches or changes are processed between two readings of the clock. Notifying watches is
+ * a hot path, so the clock is not read at every step.
+ */
 const STEPS_PER_CLOCK_READING = 8;
 
 /** The parts of the state machine that watches read. */
@@ -43,10 +46,10 @@ export interface HubOptions {
 
 /**
  * All watches of a member. Synced watches receive each revision before the next entry is applied.
- * Watches that start in the past, or whose reader was slow, are unsynced: runWatchCatchUp sends
- * them events from history until they have caught up, and they become synced in that same turn of
- * the event loop. The memory of a watch depends neither on how far it lags behind, nor on the size
- * of a revision.
+ * A watch is unsynced if it starts at a past revision or if its reader was slow. runWatchCatchUp
+ * sends such a watch events from history. The watch becomes synced in the same turn of the event
+ * loop in which it catches up. The memory that a watch uses depends neither on how far it lags
+ * behind, nor on the size of a revision.
  *
  * Invariant: a listener receives each matching event once, in the order of the revisions and
  * without a gap. If that is not possible, its watch ends and the listener is told why.
@@ -69,12 +72,14 @@ export class WatchHub {
   readonly #recent: RecentEvents;
   readonly #large: LargeRevisions;
   readonly #held = new HeldHistory();
-  /** The steps that notify the synced watches of `revision`, or null when that is done. */
+  /**
+   * The steps that send the events of `revision` to the synced watches. Null once they are done.
+   */
   #notifying: Steps<void> | null = null;
   readonly #slice: Slice;
   #steps = 0;
   #isClosed = false;
-  /** Events that listeners have taken, counted once per watch. */
+  /** The number of events that listeners have accepted. An event counts once for each watch. */
   sentEvents = 0;
   readonly mayHaveWork = new Condition();
   readonly #turnChanges: number;
@@ -108,7 +113,7 @@ export class WatchHub {
     return [...this.#all].filter(({ state }) => state === 'slow').length;
   }
 
-  /** Memory of the cached events. */
+  /** The estimated memory that the cached events use. */
   get recentBytes(): number {
     return this.#recent.bytes;
   }
@@ -169,12 +174,12 @@ export class WatchHub {
     this.notifiedRevision = this.revision;
   }
 
-  /** Ends the holds on history that have lasted too long. Called periodically. */
+  /** Releases the holds (see HeldHistory) that have lasted too long. Called periodically. */
   expire(now: number): void {
     this.#held.expire(now);
   }
 
-  /** Called before the store is closed to install a snapshot. */
+  /** Called when a snapshot is about to be installed, before the store is closed. */
   onInstalling(): void {
     this.#kv = null;
     this.#held.releaseAll();
@@ -331,7 +336,8 @@ export class WatchHub {
   *#notifyGroup(group: WatchGroup, events: readonly SharedEvent[], revision: number): Steps<void> {
     let isLarge: boolean | undefined;
     for (const watch of group.watches) {
-      // Skip a watch that starts at a later revision, or that has become synced in the meantime.
+      // Skip a watch that starts at a later revision. Also skip one that became synced while this
+      // loop was paused, because it has already received this revision from history.
       if (revision >= watch.next) {
         if (watch.request.prevKv && (isLarge ??= hasLargePrevKvs(events))) {
           this.#unsync(watch, revision);
@@ -346,8 +352,8 @@ export class WatchHub {
   }
 
   /**
-   * Moves the watches that match a large revision out of the synced watches, so that they read the
-   * revision from history. The other watches stay synced.
+   * Handles a large revision. Each watch that matches one of its changes becomes unsynced, and will
+   * read the revision from history. The other watches stay synced.
    */
   *#unsyncMatching(log: ChangeLog, revision: number): Steps<void> {
     const seen = new Set<WatchGroup>();

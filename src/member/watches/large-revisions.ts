@@ -9,7 +9,7 @@ import { formatGroupName } from './watch-index.js';
 /** What LargeRevisions needs of the hub. */
 export interface PartReceiver {
   /**
-   * Gives a part to a watch.
+   * Delivers one part of a large revision to a watch.
    *
    * @param nextSub the position of the change that begins the next part, or null if this is the
    *   last part
@@ -20,11 +20,11 @@ export interface PartReceiver {
 }
 
 /**
- * Sends revisions that are too large for one turn of the event loop, in parts. Only one part is in
- * memory at a time, however many watches wait. Watches that need the same events form a group,
- * called a party, and the events are read and encoded once for the whole party. Parties are served
- * one after the other. A watch whose reader is slow leaves its party, so it does not delay the
- * others.
+ * Splits a revision into parts if it is too large to send in one turn of the event loop. Only one
+ * part is in memory at a time, however many watches wait. Watches that need the same events form a
+ * group, called a party, and the events are read and encoded once for the whole party. Parties are
+ * served one after the other. A watch whose reader is slow leaves its party, so it does not delay
+ * the others.
  */
 export class LargeRevisions {
   /** The waiting parties, in the order in which they are served. */
@@ -33,7 +33,7 @@ export class LargeRevisions {
     null;
   readonly #budget = new StepBudget(0);
 
-  /** @param turnChanges the maximum number of changes read in a turn, and of events in a part */
+  /** @param turnChanges limits both the changes read in one turn and the events in one part */
   constructor(
     private readonly receiver: PartReceiver,
     private readonly held: HeldHistory,
@@ -44,7 +44,7 @@ export class LargeRevisions {
     return this.#current !== null || this.#waiting.size > 0;
   }
 
-  /** Sends the revision `watch.next`, from `watch.nextSub` on. */
+  /** Queues the watch to receive the revision `watch.next`, from position `watch.nextSub` on. */
   add(watch: HubWatch): void {
     const name = formatPartyName(watch);
     const party = this.#waiting.get(name) ?? new Set();
@@ -86,8 +86,8 @@ export class LargeRevisions {
   }
 
   /**
-   * If a watch of the party holds history, returns a separate hold on that history for the party.
-   * The party cannot rely on the hold of the watch, because the watch may leave.
+   * If a watch in the party has a hold (see HeldHistory), returns a separate hold on the same
+   * history. The party needs its own hold, because that watch may leave the party.
    */
   #logFor(party: ReadonlySet<HubWatch>, revision: number): ChangeLog | undefined {
     for (const watch of party) {

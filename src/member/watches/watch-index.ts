@@ -5,15 +5,15 @@ import { StringMap } from '../../lib/seeded-map.js';
 import type { HubWatch, WatchGroup } from './watch.js';
 
 /**
- * Finds the watches of a key. The time that a lookup takes does not depend on the number of watches
- * of other keys.
+ * Finds the watches that match a key. The time that a lookup takes does not depend on how many
+ * watches there are on other keys.
  *
  * Invariant: a watch is in at most one group, which is `watch.group`. A group without watches may
- * stay until `sweep`, but `findGroups` never returns it.
+ * stay in the index until `sweep` removes it, but `findGroups` never returns it.
  */
 export class WatchIndex {
   readonly #groups = new StringMap<WatchGroup>();
-  /** Groups of a single key: at most one per combination of filters. */
+  /** The groups that watch a single key. A key has at most one group per combination of filters. */
   readonly #single = new StringMap<WatchGroup[]>();
   readonly #ranges: RangeTree;
   /** Groups that have lost their last watch. See `sweep`. */
@@ -114,14 +114,14 @@ interface Node {
   readonly priority: number;
   left: Node | null;
   right: Node | null;
-  /** The highest end in this subtree. */
+  /** The highest range end among the groups in this subtree. */
   maxEnd: KeyString;
 }
 
 /**
- * An interval tree, which finds all groups whose range contains a key. It is a treap ordered by the
- * start of the ranges, in which each node knows the highest end of its subtree. Adding and removing
- * take O(log n), and a search takes O(log n + number of results).
+ * An interval tree, which finds all groups whose range contains a key. It is a treap that is
+ * ordered by range start. Each node stores the highest range end in its subtree. Adding and
+ * removing take O(log n), and a search takes O(log n + number of results).
  */
 export class RangeTree {
   #root: Node | null = null;

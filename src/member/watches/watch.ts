@@ -5,7 +5,8 @@ import { SeededMap } from '../../lib/seeded-map.js';
 import type { KeyChange, Watch, WatchListener, WatchRequest } from '../calls.js';
 
 /**
- * Estimated memory of a watch apart from its keys, including what the gRPC service keeps for it.
+ * The estimated memory that one watch uses. This includes the state that the gRPC service keeps for
+ * the watch, but not the watched keys.
  */
 export const WATCH_BYTES = 2000;
 
@@ -17,7 +18,7 @@ export const WATCH_BYTES = 2000;
  * - unsynced: receives events from history until it is synced
  * - slow: its reader cannot take more events. Only the next revision is remembered
  * - large: receives the revision `next` in parts, or waits for its turn to do so
- * - over: cancelled, compacted, or the member has stopped
+ * - over: has ended because it was cancelled, its history was compacted, or the member has stopped
  */
 export type WatchState = 'synced' | 'unsynced' | 'slow' | 'large' | 'over';
 
@@ -46,8 +47,8 @@ interface WatchOwner {
 export class HubWatch implements Watch {
   state: WatchState = 'slow';
   /**
-   * The position of the next change to send within revision `next`, if the watch has received only
-   * some parts of that revision.
+   * If the watch has received only some parts of revision `next`, this is the position within that
+   * revision of the next change to send. Otherwise it is 0.
    */
   nextSub = 0;
   /** Set by the WatchIndex while the watch is synced. */
@@ -56,8 +57,8 @@ export class HubWatch implements Watch {
   readonly end: KeyString;
 
   /**
-   * @param next the first revision that the watch has not received. May be too low while the watch
-   *   is synced
+   * @param next the first revision that the watch has not received. It is not advanced while the
+   *   watch is synced, so it may then be too low
    */
   constructor(
     private readonly hub: WatchOwner,
@@ -91,14 +92,14 @@ export class HubWatch implements Watch {
     this.hub.cancel(this);
   }
 
-  /** Whether the watch receives such a change. */
+  /** Whether a put or delete of `key` matches the range and the filters of this watch. */
   matches(key: KeyString, isDelete: boolean): boolean {
     if (isDelete ? this.request.noDelete : this.request.noPut) return false;
     return key >= this.request.key && key < this.end;
   }
 }
 
-/** Estimated memory of an event besides its bytes. */
+/** The estimated memory overhead of an event, in addition to its encoded key and value. */
 const EVENT_BYTES = 300;
 
 /** A change of a key, shared by all watches of that key, so that it is encoded only once. */
@@ -109,8 +110,8 @@ export class SharedEvent implements KeyChange {
 
   /**
    * @param log contains the previous value of the key
-   * @param onGrown called with the additional bytes when the previous value has been read and
-   *   encoded
+   * @param onGrown called when the previous value has been read and encoded. It receives the number
+   *   of bytes by which the event has grown
    */
   constructor(
     private readonly change: LoggedChange,
@@ -174,14 +175,14 @@ export function hasLargePrevKvs(events: readonly SharedEvent[]): boolean {
   );
 }
 
-/** The events of complete revisions that one watch receives. */
+/** A batch of events for one watch. A revision is never split across batches. */
 export interface EventBatch {
   readonly events: readonly SharedEvent[];
-  /** The last revision that is covered. */
+  /** The last revision that this batch covers. */
   readonly through: number;
 }
 
-/** Memory for events that other unsynced watches may need soon. */
+/** The memory limit of RecentEvents, which caches events that unsynced watches may need soon. */
 const RECENT_BYTES = 8 * 1024 * 1024;
 
 /** The events of one revision. */
@@ -193,7 +194,7 @@ interface Revision {
 }
 
 /**
- * Caches the events of the revisions that were read last. Watches that fell behind together catch
+ * Caches the events of the most recently read revisions. Watches that fell behind together catch
  * up together, so each event is read and encoded once for all of them. The hub empties the cache
  * when they have caught up, because an event is a view into a buffer and can retain much more
  * memory than its own size.
@@ -203,7 +204,7 @@ export class RecentEvents {
   /** The estimated memory of the cached events. */
   bytes = 0;
 
-  /** @param maxChanges a revision with more changes is large */
+  /** @param maxChanges a revision counts as large if it has more changes than this */
   constructor(private readonly maxChanges: number) {}
 
   has(revision: number): boolean {

@@ -27,8 +27,8 @@ export function replicateTo(raft: Raft, peer: MemberId): void {
     const prevLogIndex = progress.nextIndex - 1;
     const prevLogTerm = raft.log.termAt(prevLogIndex);
     if (prevLogTerm === null) {
-      // The entries that the peer needs were compacted. If the peer is down, this code runs again
-      // after its next reply to a heartbeat.
+      // The entries that the peer needs were compacted, so it needs a snapshot. If the peer is
+      // down, nothing is sent now. This code runs again when the peer next replies to a heartbeat.
       if (isResponding(raft, progress)) beginSnapshot(raft, peer, progress);
       return;
     }
@@ -41,8 +41,9 @@ export function replicateTo(raft: Raft, peer: MemberId): void {
 }
 
 /**
- * Sends an AppendEntries without entries. It carries the commit index, and the number of the
- * current round in which the leader confirms its leadership for reads.
+ * Sends an AppendEntries without entries. It carries the commit index and the number of the current
+ * read round. In a read round, the leader confirms that it is still the leader before it answers
+ * reads.
  */
 export function sendHeartbeatTo(raft: Raft, peer: MemberId): void {
   const progress = raft.progress.get(peer);
@@ -55,15 +56,16 @@ export function sendHeartbeatTo(raft: Raft, peer: MemberId): void {
 }
 
 /**
- * How long (ms) the leader delays a new commit index so that it can be sent along with new entries.
+ * How long (ms) the leader waits before it sends a new commit index, so that the index can be sent
+ * along with new entries.
  */
 const COMMIT_DELAY_MS = 10;
 
 /**
- * Sends the commit index to a peer that lacks it. If a request or a watch on that peer is waiting,
- * the index is sent at once. Otherwise it is sent with the next entries, or alone after a short
- * delay. The same message carries `leaderSavedIndex`, which lets the peer commit by itself
- * (follower-commit.ts).
+ * Sends the commit index to a peer that lacks it. If a request or a watch on that peer is waiting
+ * for a commit, the index is sent at once. Otherwise it is sent with the next entries, or alone
+ * after a short delay. The same message carries `leaderSavedIndex`, which lets the peer commit by
+ * itself (follower-commit.ts).
  */
 export function announceCommitIndex(raft: Raft, peer: MemberId, progress: Progress): void {
   if (needsCommitIndex(raft, peer, progress)) {
@@ -83,8 +85,8 @@ export function needsCommitIndex(raft: Raft, peer: MemberId, progress: Progress)
 }
 
 /**
- * Whether any peer needs the commit index at once, so that announceCommitIndex is about to send it
- * a message.
+ * Whether any peer needs the commit index at once. If so, announceCommitIndex is about to send that
+ * peer a message.
  */
 export function isCommitAwaited(raft: Raft): boolean {
   for (const [peer, progress] of raft.progress) {
@@ -154,8 +156,8 @@ async function appendEntriesTo(
 }
 
 /**
- * Implements the rules for leaders in Figure 2. `args` is the request that this reply answers. The
- * leader's state may have changed since it was sent.
+ * Implements the rules for leaders in Figure 2. `args` is the request that `reply` answers. The
+ * leader's state may have changed since that request was sent.
  *
  * @param acknowledged the peer's matchIndex when the request was sent
  */
@@ -173,8 +175,8 @@ function onAppendEntriesReply(
   const progress = raft.progress.get(peer);
   if (!progress) return;
   if (hasForgottenCommit(raft, reply.commitIndex)) {
-    // This leader has lost entries that the peer has committed. It only needs to step down, because
-    // either the next leader has those entries, or the peer will reject that leader.
+    // This leader has lost entries that the peer has committed. Stepping down is enough: if the
+    // next leader also lacks those entries, the peer will reject the next leader.
     raft.ports.logger.error(
       { peer: formatId(peer), peerCommitIndex: reply.commitIndex, lastIndex: raft.log.lastIndex },
       'stepping down, this leader has lost entries that a peer has committed',
@@ -199,8 +201,8 @@ function onAppendEntriesReply(
       onLostEntries(raft, peer, progress, acknowledged);
     }
     if (!reply.needsSnapshot) onMismatch(raft, progress, args, reply);
-    // The peer asks for its first snapshot. If its matchIndex is not 0, it has installed one since
-    // it sent this reply, so ignore the request.
+    // The peer asks for its first snapshot. If matchIndex is not 0, the peer has installed a
+    // snapshot since it sent this reply, so ignore the request.
     else if (progress.matchIndex === 0) beginSnapshot(raft, peer, progress);
   }
   if (knowsItsRemoval(raft, progress, args, reply)) raft.progress.delete(peer);
@@ -221,9 +223,9 @@ function knowsItsRemoval(
 }
 
 /**
- * Whether a rejection shows that the peer's disk has lost an entry that it had acknowledged. A late
- * message cannot cause this, because the leader's log only grows within a term, and a follower
- * never deletes entries that match the leader's log.
+ * Whether a rejection shows that the peer's disk has lost an entry that it had acknowledged. A
+ * delayed message cannot cause such a rejection, because the leader's log only grows within a term,
+ * and a follower never deletes entries that match the leader's log.
  */
 function lacksAcknowledged(
   { log }: Raft,
@@ -347,14 +349,20 @@ function confirmRound(raft: Raft, progress: Progress, round: number): void {
   if (!raft.waiting.isEmpty) raft.scheduleTurn();
 }
 
-/** The latest round that a majority has replied to. The leader counts itself. */
+/**
+ * The latest read confirmation round that a majority has replied to. The leader counts itself as
+ * having replied.
+ */
 export function confirmedRound(raft: Raft): number {
   return quorumReached(raft.configuration, (voter) =>
     voter === raft.id ? raft.readRounds.current : (raft.progress.get(voter)?.ackedRound ?? 0),
   );
 }
 
-/** Receiver: replies when term, vote and the acknowledged entries are on disk. */
+/**
+ * Handles an AppendEntries on the receiving member. Replies once the term, the vote and the entries
+ * that the reply acknowledges are on disk.
+ */
 export async function answerAppendEntries(
   raft: Raft,
   args: AppendEntriesArgs,
@@ -408,7 +416,8 @@ export function handleAppendEntries(raft: Raft, args: AppendEntriesArgs): Decisi
   raft.followLeader(args.term, args.leaderId);
   if (raft.pendingInstall) return handleWhileInstalling(raft, args);
 
-  // A member that has just joined needs the state machine's data and the configuration first.
+  // A member that has just joined cannot accept entries until a snapshot has given it the state
+  // machine's data and the configuration.
   if (raft.isAwaitingFirstSnapshot) return reject(raft, 0, 0, true);
   const mismatch = findMismatch(raft, args);
   if (mismatch) return reject(raft, mismatch.index, mismatch.term);
@@ -438,7 +447,8 @@ export function handleAppendEntries(raft: Raft, args: AppendEntriesArgs): Decisi
 
 /**
  * Handles AppendEntries while a snapshot is being installed. The log is about to be replaced, so
- * entries are ignored. Heartbeats still get a reply, because the leader's quorum check needs it.
+ * entries are ignored. Heartbeats still get a reply, because the leader's quorum check depends on
+ * replies.
  */
 function handleWhileInstalling(raft: Raft, args: AppendEntriesArgs): Decision | null {
   if (args.entries.length > 0) return null;
@@ -489,8 +499,8 @@ function findMismatch(
 }
 
 /**
- * Appends new entries. Deletes existing entries only from the first conflict on, because a delayed
- * message must not undo a newer one.
+ * Appends new entries. Existing entries are deleted only if one of them conflicts with a new entry,
+ * and only from that index on. Otherwise a delayed message could undo a newer message.
  */
 function appendNew(raft: Raft, entries: readonly LogEntry[]): void {
   const { log } = raft;

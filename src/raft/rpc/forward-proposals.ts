@@ -34,8 +34,9 @@ function takeBatch(
 
 /**
  * Sends one batch of proposals to the leader. Each RPC runs in its own task. If the term ends
- * before the reply arrives, the outcome is unknown. The leader may be frozen, and only the next
- * leader's log shows whether the proposals were appended.
+ * before the reply arrives, this function stops waiting, because the old leader may never reply. It
+ * then reports the outcome as unknown: only the next leader's log can show whether the proposals
+ * were appended.
  */
 async function forwardProposalsTo(
   raft: Raft,
@@ -86,9 +87,9 @@ export async function answerForwardProposals(
 }
 
 /**
- * Appends all proposals or none. They are appended only if the term of the message is still the
- * current term, because once that term is over, the member that forwarded them may send them again
- * to the next leader.
+ * Appends all proposals or none. Proposals that were forwarded in an earlier term are never
+ * appended, because their sender may already have sent them again to the next leader. The term in
+ * the message must equal the current term.
  */
 function handleForwardProposals(raft: Raft, args: ForwardProposalsArgs): ForwardProposalsReply {
   const term = raft.currentTerm;

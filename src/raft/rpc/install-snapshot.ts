@@ -33,7 +33,9 @@ export function isResponding({ ports, options }: Raft, { lastAckAt }: Progress):
   return ports.clock.now() - lastAckAt < TIMEOUTS_UNTIL_DOWN * options.electionTimeoutMs;
 }
 
-/** Sender: sends `peer` a copy of the state machine (Figure 13). One task per transfer. */
+/**
+ * Sender: sends `peer` a copy of the state machine (Figure 13). Each transfer runs in its own task.
+ */
 export async function sendSnapshotTo(
   raft: Raft,
   peer: MemberId,
@@ -75,7 +77,7 @@ export async function sendSnapshotTo(
   raft.scheduleTurn();
 }
 
-/** Whether this member is still the leader, in the term in which it began the transfer. */
+/** Whether this member is still the leader and is still in the term in which the transfer began. */
 function isCurrent(raft: Raft, peer: MemberId, progress: Progress, term: number): boolean {
   return (
     !raft.stopped &&
@@ -160,9 +162,9 @@ export async function answerInstallSnapshot(
     if (raft.stopped || raft.currentTerm !== args.term) return null;
   }
   const reply = decided === 'write' ? raft.guard(() => progressReply(raft, args)) : decided;
-  // Before replying `installed`, wait until the log is on disk through the snapshot's index. This
-  // member may have committed those entries without having stored them yet, and the leader never
-  // resends them after that reply.
+  // Before replying `installed`, wait until all log entries up to the snapshot's index are on disk.
+  // This member may have committed those entries without having stored them yet, and the leader
+  // never resends them after that reply.
   await (reply?.installed
     ? raft.disk.untilSaved(args.snapshot.index)
     : raft.disk.untilHardStateSaved());
@@ -170,8 +172,10 @@ export async function answerInstallSnapshot(
 }
 
 /**
- * Decides what to do with a chunk. Returns a reply to send at once, `write` if this is the next
- * expected chunk, or `ignore`. After `ignore` no reply is sent, and the leader aborts the transfer.
+ * Decides what to do with a chunk. Returns one of these:
+ * - a reply that can be sent without writing the chunk;
+ * - `'write'` if this is the next expected chunk;
+ * - `'ignore'` if no reply should be sent. The leader then eventually aborts the transfer.
  */
 function handleInstallSnapshot(
   raft: Raft,
@@ -186,8 +190,8 @@ function handleInstallSnapshot(
   if (raft.hasStateThrough(args.snapshot.index)) {
     return { term: raft.currentTerm, nextOffset: 0, installed: true };
   }
-  // A snapshot that replaces damaged data must cover all entries that were applied here. An older
-  // snapshot comes from a transfer that began before the damage was found.
+  // A snapshot that replaces damaged data must cover all entries that this member has applied. If
+  // it covers fewer, it comes from a transfer that began before the damage was found.
   if (raft.neededSnapshot !== null && args.snapshot.index < raft.neededSnapshot) return 'ignore';
   const transfer = raft.incomingTransfer;
   const isCurrentTransfer = transfer?.transferId === args.transferId && transfer.term === args.term;
@@ -211,7 +215,7 @@ function progressReply(raft: Raft, args: InstallSnapshotArgs): InstallSnapshotRe
   };
 }
 
-/** Writes one chunk at a time: `isReceivingSnapshot` is the lock. */
+/** Writes a chunk. `isReceivingSnapshot` acts as a lock, so only one chunk is written at a time. */
 async function writeChunk(raft: Raft, args: InstallSnapshotArgs): Promise<void> {
   raft.isReceivingSnapshot = true;
   try {
@@ -219,8 +223,8 @@ async function writeChunk(raft: Raft, args: InstallSnapshotArgs): Promise<void> 
     if (transfer === null) return;
     const isWritten = await writeTo(raft, transfer, args);
     if (!isWritten || !args.done) return;
-    // Until the snapshot is installed, a repeat of the last chunk is answered as if that chunk were
-    // still being written.
+    // If the leader resends the last chunk while the snapshot is being installed, this member
+    // replies as if it were still writing that chunk.
     await install(raft, transfer);
     raft.incomingTransfer = null;
   } finally {
@@ -229,8 +233,8 @@ async function writeChunk(raft: Raft, args: InstallSnapshotArgs): Promise<void> 
 }
 
 /**
- * Frees the disk space of an incomplete snapshot when the member has caught up without it, for
- * example from another leader.
+ * Frees the disk space of a partly received snapshot that is no longer needed. This happens when
+ * the member has caught up in some other way, for example with entries from another leader.
  */
 export function discardNeedlessTransfer(raft: Raft): void {
   const transfer = raft.incomingTransfer;
@@ -248,8 +252,8 @@ export function discardNeedlessTransfer(raft: Raft): void {
 }
 
 /**
- * Called when the member stops. Waits for the chunk that is being written, and discards the
- * snapshot.
+ * Called when the member stops. Waits until the current chunk has been written, and then discards
+ * the partly received snapshot.
  */
 export async function abandonTransfer(raft: Raft): Promise<void> {
   await raft.chunkWrite.catch(() => undefined); // answerInstallSnapshot handles the failure
@@ -259,9 +263,9 @@ export async function abandonTransfer(raft: Raft): Promise<void> {
 }
 
 /**
- * Writes the chunk, and verifies the snapshot after the last one. Discards the snapshot when it is
- * damaged or the disk is full; the leader then starts again. Rejects with StorageError when the
- * disk fails.
+ * Writes the chunk. If it is the last chunk, also verifies the snapshot. If the snapshot is damaged
+ * or the disk is full, discards the snapshot, and the leader then starts a new transfer. Rejects
+ * with StorageError if the disk fails.
  */
 async function writeTo(
   raft: Raft,
@@ -284,7 +288,7 @@ async function writeTo(
 /**
  * Logs why a snapshot was discarded.
  *
- * @throws the error if the disk has failed: the member then stops
+ * @throws `error` itself if it means that the disk has failed. The member then stops.
  */
 function logUnlessDiskFailed(raft: Raft, error: unknown, { index }: SnapshotMarker): void {
   if (error instanceof StorageError && !error.isFull) throw error;

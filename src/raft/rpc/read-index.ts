@@ -7,11 +7,12 @@ import { confirmedRound, needsCommitIndex, sendHeartbeatTo } from './append-entr
 
 /**
  * Leader: begins a confirmation round for the waiting reads. Until the leader has committed an
- * entry of its own term (§8), the reads stay in `raft.waiting`, which fails them at their deadline.
+ * entry of its own term (§8), the reads stay in `raft.waiting`. A read that is still there at its
+ * deadline fails.
  */
 export function beginReadRound(raft: Raft): void {
-  // Check again whether the rounds in flight are confirmed. A member whose reply they were waiting
-  // for may have been removed from the cluster.
+  // Check again whether the rounds in flight are confirmed. A round may have been waiting for the
+  // reply of a member that has since been removed from the cluster.
   if (raft.readRounds.areInFlight) raft.readRounds.confirm(confirmedRound(raft));
   if (!raft.readRounds.hasRoom || !raft.hasCommittedInTerm()) return;
   const reads = raft.waiting.takeReads(MAX_READS_PER_ROUND);
@@ -19,8 +20,8 @@ export function beginReadRound(raft: Raft): void {
   raft.readRounds.begin(raft.readIndex, confirmOrWaitOn(raft, reads));
   for (const peer of raft.peers) sendHeartbeatTo(raft, peer);
   raft.readRounds.confirm(confirmedRound(raft)); // a single voter confirms itself
-  // More reads may be waiting. Schedule their round here, because a single voter receives no reply
-  // that would trigger it.
+  // More reads may be waiting, so schedule the next round now. Normally a reply from a peer
+  // triggers the next round, but a leader that is the only voter gets no such reply.
   if (reads.length === MAX_READS_PER_ROUND) raft.scheduleTurn();
 }
 
@@ -77,7 +78,8 @@ async function readIndexFrom(
 }
 
 /**
- * Receiver: replies when a majority has confirmed this leader, or when the confirmation has failed.
+ * Receiver: replies when a majority has confirmed that this member is still the leader, or when the
+ * confirmation has failed.
  */
 export async function answerReadIndex(
   raft: Raft,
@@ -120,8 +122,8 @@ function isConfirmedBy(raft: Raft, origin: MemberId): boolean {
 }
 
 /**
- * Records that a client of `peer` is waiting for `index` to be applied there, so that the peer is
- * told as soon as that index is committed.
+ * Records that a client of `peer` is waiting for the peer to apply the entry at `index`. The leader
+ * then notifies the peer as soon as that entry is committed.
  */
 function awaitCommitAt(raft: Raft, peer: MemberId, index: number): void {
   const progress = raft.progress.get(peer);

@@ -19,8 +19,8 @@ export function startElection(raft: Raft, leadershipTransfer = false): void {
 }
 
 /**
- * Begins a new term. Once term and vote are on disk, the member counts its own vote and requests
- * votes from the others.
+ * Begins a new term. Once the new term and this member's vote for itself are on disk, the member
+ * counts that vote and requests votes from the others.
  */
 function campaign(raft: Raft, leadershipTransfer: boolean): void {
   raft.becomeCandidate();
@@ -72,7 +72,7 @@ export function onRequestVoteReply(
   if (raft.observeTerm(reply.term)) return;
   if (!reply.voteGranted) return;
   if (args.preVote) {
-    // The reply is for an earlier election.
+    // Ignore the reply if it belongs to an earlier election.
     if (raft.role !== 'preCandidate' || raft.currentTerm + 1 !== args.term) return;
   } else if (raft.role !== 'candidate' || raft.currentTerm !== args.term) {
     return;
@@ -91,7 +91,7 @@ function countVote(raft: Raft, voter: MemberId): void {
   else raft.becomeLeader();
 }
 
-/** Receiver: replies when term and vote are on disk. */
+/** Receiver: replies once this member's current term and its vote are on disk. */
 export async function answerRequestVote(
   raft: Raft,
   args: RequestVoteArgs,
@@ -110,12 +110,13 @@ export async function answerRequestVote(
  * Implements the RequestVote box of Figure 2, with pre-vote (thesis 9.6). Ignores candidates while
  * there is a working leader (thesis 4.2.3).
  *
- * This member's configuration does not matter (thesis 4.1), because the candidate counts votes
- * according to its own configuration. A member that has just joined therefore votes before it has
- * its first snapshot, and the cluster may need that vote for a majority. Such a member is simply a
- * voter with an empty log. It has acknowledged nothing, and it cannot have voted before, because
- * each added member gets a new id. A candidate that lacks committed entries is still rejected,
- * because every majority includes a voter that has them.
+ * This member does not consult its own configuration before it votes (thesis 4.1), because the
+ * candidate counts votes according to the candidate's configuration. A member that has just joined
+ * can therefore vote before it has received its first snapshot, and the cluster may need that vote
+ * for a majority. This is safe, because such a member is simply a voter with an empty log. It has
+ * acknowledged no entries, and it cannot have voted before, because each added member gets a new
+ * id. A candidate that lacks committed entries still cannot win, because every majority includes a
+ * voter that has those entries.
  */
 function handleRequestVote(raft: Raft, args: RequestVoteArgs): RequestVoteReply {
   const refusal = () => ({ term: raft.currentTerm, voteGranted: false });
@@ -145,8 +146,8 @@ function handleRequestVote(raft: Raft, args: RequestVoteArgs): RequestVoteReply 
 }
 
 /**
- * A candidate must have all committed entries (§5.4.1). A member that is installing a snapshot
- * grants no votes.
+ * Whether this member may vote for the candidate. The candidate must have all committed entries
+ * (§5.4.1). While this member is installing a snapshot, it votes for nobody.
  */
 function isElectable(raft: Raft, args: RequestVoteArgs): boolean {
   const { lastLogTerm, lastLogIndex, logSummary, candidateId } = args;

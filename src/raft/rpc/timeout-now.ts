@@ -34,11 +34,11 @@ export function transferLeadership(
 }
 
 /**
- * Returns the voter with the highest matchIndex, and among equals the one that replied most
- * recently. It never returns a voter that is about to be removed or demoted. Returns null if there
- * is no other voter, or if this member is not the leader.
+ * Returns the voter with the highest matchIndex. If there is a tie, returns the one that replied
+ * most recently. Never returns a voter that is about to be removed or demoted, or whose data is
+ * damaged. Returns null if no other voter qualifies, or if this member is not the leader.
  *
- * @param isCandidate which voters to consider
+ * @param isCandidate returns true for the voters that may be chosen
  */
 export function bestSuccessor(
   raft: Raft,
@@ -60,8 +60,8 @@ function isBetter(a: Progress, b: Progress): boolean {
 }
 
 /**
- * Transfers leadership because this leader cannot apply entries, so its clients get no responses.
- * Called repeatedly until another member is the leader.
+ * Transfers leadership when this leader cannot apply entries and therefore cannot respond to its
+ * clients. This function is called repeatedly until another member is the leader.
  */
 export function transferToBestPeer(
   raft: Raft,
@@ -83,7 +83,7 @@ export function transferToBestPeer(
   });
 }
 
-/** Sends TimeoutNow when the target has the whole log. */
+/** Sends TimeoutNow to the target of the leadership transfer once that member has the whole log. */
 export function continueTransfer(raft: Raft): void {
   const { active } = raft.transfer;
   if (!active || active.isTimeoutNowSent) return;
@@ -102,14 +102,15 @@ export function sendTimeoutNow(raft: Raft, peer: MemberId): void {
 }
 
 /**
- * Sends one TimeoutNow, in its own task. If the message is lost, the transfer ends at its deadline.
+ * Sends one TimeoutNow message. Each RPC runs in its own task. If the message is lost, the
+ * leadership transfer fails when its deadline passes.
  */
 async function timeoutNowTo(raft: Raft, peer: MemberId, args: TimeoutNowArgs): Promise<void> {
   const reply = await raft.ports.transport.timeoutNow(peer, args);
   if (reply && !raft.stopped) raft.observeTerm(reply.term);
 }
 
-/** Receiver. Ignores messages of an earlier term, and of members other than the leader. */
+/** Receiver: ignores the message unless it comes from the leader of the current term. */
 export async function answerTimeoutNow(
   raft: Raft,
   args: TimeoutNowArgs,

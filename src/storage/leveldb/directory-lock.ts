@@ -4,18 +4,19 @@ import { Level } from 'level';
 import { DirectoryLockedError } from '../errors.js';
 import { storageFailure } from './level-database.js';
 
-/** The name of the lock inside the locked directory. Unlocking does not remove it. */
+/** The name of the subdirectory that serves as the lock. It still exists after unlocking. */
 export const LOCK_NAME = 'lock';
 
 /**
  * Locks an existing directory until the returned function is called or the thread ends. Node.js
- * cannot lock files, so this opens empty LevelDB databases instead. The locks of the real databases
- * are not enough, because a member changes the files of those databases before it opens them.
+ * cannot lock files, but LevelDB locks each database that it opens, so this function opens empty
+ * databases as locks. The locks of the real databases are not enough, because a member changes the
+ * files of those databases before it opens them.
  *
  * If a process tries to lock a database that it has already locked, LevelDB refuses, but it also
  * releases the operating system's lock that the process held. Two databases are therefore needed.
  * The first is shared by all threads of a process and keeps other processes out. The second keeps
- * other threads out.
+ * out the other threads of the same process.
  *
  * @throws DirectoryLockedError
  */

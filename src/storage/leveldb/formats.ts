@@ -1,14 +1,17 @@
 import { readBatches } from './write-ahead-log.js';
 
 /*
- * The MANIFEST and the tables of LevelDB. For their formats, see db/version_edit.cc and
- * doc/table_format.md of LevelDB.
+ * This module parses LevelDB's MANIFEST and table files. For their formats, see db/version_edit.cc
+ * and doc/table_format.md in the LevelDB repository.
  */
 
 const LOG_NUMBER = 2;
 const DELETED_TABLE = 6;
 const NEW_TABLE = 7;
-/** The fields that follow each tag of a record: `n` is a number, `s` a string. */
+/**
+ * Maps each tag that can occur in a MANIFEST record to the types of the fields that follow the tag.
+ * `n` stands for a number, and `s` for a string.
+ */
 const FIELDS: Readonly<Record<number, string>> = {
   1: 's',
   2: 'n',
@@ -58,13 +61,14 @@ export interface TableBounds {
 }
 
 /**
- * Returns the tables by number, and the number of the oldest write-ahead log. Returns null if the
+ * Returns the files that are in use according to the MANIFEST: a map from each table's file number
+ * to its key bounds, and the file number of the oldest write-ahead log. Returns null if the
  * MANIFEST is damaged.
  */
 export function usedFiles(
   manifest: Buffer,
 ): { readonly tables: ReadonlyMap<number, TableBounds>; readonly logNumber: number } | null {
-  // As LevelDB does, this ignores a last record that is incomplete.
+  // If the last record is incomplete, ignore it, as LevelDB does.
   const { batches, isDamaged } = readBatches(manifest);
   if (isDamaged) return null;
   const tables = new Map<number, TableBounds>();
@@ -96,10 +100,10 @@ export function usedFiles(
 }
 
 /**
- * Whether the blocks of a table can be parsed and its keys ascend within `bounds`. A table that
- * fails this check can make LevelDB abort the process, because LevelDB does not verify block
- * checksums. This function does not verify them either, because records have their own checksums
- * and a damaged value in a deleted record does no harm.
+ * Checks that the blocks of a table can be parsed, and that the table's keys are in ascending order
+ * and lie within `bounds`. A table that fails this check can make LevelDB abort the process,
+ * because LevelDB does not verify block checksums. This function does not verify them either,
+ * because records have their own checksums and a damaged value in a deleted record does no harm.
  */
 export function isWellFormedTable(table: Buffer, bounds: TableBounds): boolean {
   try {

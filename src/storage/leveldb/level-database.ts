@@ -13,7 +13,7 @@ export type BufferLevel = ClassicLevel<Buffer, Buffer>;
 
 const MIB = 1024 * 1024;
 
-/** A page ends after this many pairs or bytes. */
+/** A scan reads in pages. A page ends when it has this many key-value pairs or this many bytes. */
 const PAGE_PAIRS = 1000;
 const PAGE_BYTES = MIB;
 
@@ -27,11 +27,14 @@ const OPERATIONS_PER_TURN = 1000;
 const BYTES_PER_TURN = 4 * MIB;
 
 /**
- * The maximum number of bytes that LevelDB writes in one merge in the key space database. Merges of
- * level 0 can write more.
+ * The maximum number of bytes that LevelDB writes when it merges table files of the key space
+ * database. The limit applies to each merge, except for merges of level 0, which can write more.
  */
 const MERGE_BYTES = 32 * MIB;
-/** The rows of levels 0 and 1 in `leveldb.stats`: level, number of files, MiB. */
+/**
+ * Matches the rows for levels 0 and 1 in `leveldb.stats`. Their first columns are the level, the
+ * number of files, and the size in MiB.
+ */
 const TOP_LEVELS = /^ +[01] +\d+ +(\d+) /gm;
 
 /**
@@ -41,8 +44,8 @@ const TOP_LEVELS = /^ +[01] +\d+ +(\d+) /gm;
 const CLOCK_TICK_MS = 20;
 
 /**
- * An open LevelDB. Writes one batch at a time, in the order of the calls, and syncs each
- * (docs/decisions/0003).
+ * An open LevelDB database. It writes one batch at a time, in the order of the calls, and syncs
+ * each batch (docs/decisions/0003).
  */
 export class LevelDatabase implements Database {
   /** Settles when all writes have ended. Null if no write is in flight. */
@@ -103,10 +106,11 @@ export class LevelDatabase implements Database {
 
   /**
    * LevelDB rewrites a table only to merge it with newer data from the level above. It never
-   * rewrites the last level alone, even if that contains deleted data. This method therefore writes
-   * deletions of the range's two bounds. They form a small table that spans the range, and that
-   * LevelDB must merge down through all levels. A view is held open meanwhile, which keeps LevelDB
-   * from dropping these deletions before they have reached the last level.
+   * rewrites the last level alone, even if that level contains deleted data. This method therefore
+   * writes deletion markers for the keys `gte` and `lt`. The two markers form a small table that
+   * spans the range, and LevelDB must merge this table down through all levels. The method holds a
+   * view open meanwhile, so that LevelDB does not drop the markers before they have reached the
+   * last level.
    */
   async compact({ gte, lt }: ScanRange): Promise<void> {
     const view = this.snapshot();
@@ -121,9 +125,9 @@ export class LevelDatabase implements Database {
 
   /**
    * Estimates the temporary disk space for merges. A merge of level 0 can rewrite the write buffers
-   * and all of levels 0 and 1, which grow while writes are faster than merges. LevelDB removes the
-   * old files of a merge when the new ones are complete. If a read is running at that moment, the
-   * old files stay until the end of the next merge.
+   * and all files of levels 0 and 1. These two levels grow as long as data are written faster than
+   * they are merged. LevelDB removes a merge's old files when the new ones are complete. If a read
+   * is running at that moment, the old files stay until the end of the next merge.
    */
   bytesToCompact(): number {
     const { level } = this;
@@ -153,8 +157,9 @@ export class LevelDatabase implements Database {
     try {
       await this.#writeBatch(operations);
       if (!this.isSynced) return;
-      // LevelDB does not sync the directory entry of a new write-ahead log, so this code must. A
-      // changed modification time of the directory shows that there is a new file.
+      // LevelDB does not sync the directory entry of a new write-ahead log, so sync the directory
+      // here whenever it has a new file. A new file is detected by a change in the directory's
+      // modification time.
       const changeMs = statSync(this.level.location).mtimeMs;
       if (changeMs !== this.#syncedChangeMs) await this.#syncNames(changeMs);
       this.syncSeconds.observe((performance.now() - begunAt) / 1000);
@@ -219,7 +224,7 @@ class LevelView implements DatabaseView {
 
   /**
    * Reads one page. Each page has its own iterator, because an open iterator prevents LevelDB from
-   * deleting the files that it has replaced.
+   * deleting obsolete files.
    */
   async #page(
     range: ScanRange | { readonly gt: Buffer; readonly lt: Buffer },
@@ -242,8 +247,8 @@ class LevelView implements DatabaseView {
 }
 
 /**
- * Converts errors of Level, LevelDB and the file system. `doing` completes the text "database X
- * cannot be".
+ * Converts an error from the `level` package, LevelDB or the file system to a RaftkvError. `doing`
+ * names the operation that failed, and appears in messages such as "database X cannot be opened".
  */
 export function storageFailure(
   location: string,
@@ -252,13 +257,13 @@ export function storageFailure(
 ): Error {
   if (thrown instanceof RaftkvError) return thrown;
   const error = asError(thrown);
-  // Level wraps LevelDB's errors during open.
+  // If opening a database fails, the `level` package wraps LevelDB's error in an error of its own.
   const cause =
     errorCode(error) === 'LEVEL_DATABASE_NOT_OPEN' ? asError(error.cause ?? error) : error;
   const code = errorCode(cause);
   if (code === 'LEVEL_LOCKED') return new DirectoryLockedError(location, 'another process');
   // Detects a bad sector or a truncated table. Write errors are not treated as damage, because they
-  // mean that the disk is failing, and replacing its data would not help.
+  // mean that the disk is failing, and replacing the data on that disk would not help.
   const isUnreadable =
     doing !== 'written' &&
     (code === 'EIO' || /Input\/output error|\.ldb: Invalid argument/.test(cause.message));

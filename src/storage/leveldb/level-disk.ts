@@ -16,8 +16,9 @@ const MIB = 1024 * 1024;
 
 const COMMON = { compression: false, keyEncoding: 'buffer', valueEncoding: 'buffer' } as const;
 /**
- * The Raft log is written once, and read only at startup. Its database is usually replaced before
- * the write buffer is full, so LevelDB usually never writes the entries to a table.
+ * LevelDB's settings for the Raft log. Each entry is written once, and is read only at startup. The
+ * log's database is usually replaced before its write buffer is full, so LevelDB rarely writes the
+ * entries to a table.
  */
 const RAFT_TUNING = {
   writeBufferSize: 16 * MIB,
@@ -38,10 +39,13 @@ const KV_TUNING = {
   maxOpenFiles: 850,
 };
 /**
- * A new key space needs few open files, because it is only written to, and is reopened with
- * KV_TUNING before it is used. LevelDB maps up to 1,000 tables per process into memory. Each
- * further table needs a file descriptor, and clients may have used up all descriptors. The sum of
- * `maxOpenFiles` for the log, the key space and a new key space must therefore stay below 1,000.
+ * LevelDB's settings for a key space that is being created. It needs few open files, because it is
+ * only written to, and is reopened with KV_TUNING before it is used.
+ *
+ * The sum of `maxOpenFiles` for the log, the current key space and a new key space must stay below
+ * 1,000. LevelDB maps up to 1,000 tables per process into memory, and those tables need no file
+ * descriptor. Each further table needs one, but client connections may have used up all
+ * descriptors.
  */
 const NEW_KV_TUNING = { ...KV_TUNING, maxOpenFiles: 64 };
 
@@ -69,7 +73,7 @@ export class DiskMeters {
 export interface DirectoryOptions {
   /** The directory of the log (`--wal-dir`). If null, the log is in the data directory. */
   readonly logDir?: string | null;
-  /** False with `--unsafe-no-fsync`. */
+  /** Whether writes are synced to disk. It is false if `--unsafe-no-fsync` is set. */
   readonly isSynced?: boolean;
   /** The sizes of the write buffers are multiplied by this factor. Default: 1. */
   readonly bufferScale?: number;
@@ -79,12 +83,13 @@ export interface DirectoryOptions {
 export interface DataDirectory {
   readonly disk: Disk;
   readonly meters: DiskMeters;
-  /** Unlocks the directory. Its databases must be closed. */
+  /** Unlocks the directory. The caller must close the databases in it first. */
   close(): Promise<void>;
 }
 
 /**
- * Creates (mode 0700) and locks the data directory and the log directory.
+ * Creates the data directory and the log directory with mode 0700 if they do not exist, and locks
+ * them.
  *
  * @throws DirectoryLockedError
  */
@@ -113,7 +118,7 @@ export async function openDataDirectory(
   }
 }
 
-/** A data directory on a real file system, with a LevelDB per database. */
+/** A data directory on a real file system. Each database in it is a separate LevelDB instance. */
 export class LevelDisk implements Disk {
   readonly meters = new DiskMeters();
 
@@ -190,7 +195,7 @@ export class LevelDisk implements Disk {
     return rm(this.describeLocation(name), { recursive: true, force: true, maxRetries: 5 });
   }
 
-  /** Frees a few disk blocks by removing LevelDB's message logs. */
+  /** Frees a few disk blocks by removing the files in which LevelDB logs diagnostic messages. */
   async removeMessages(name: string): Promise<void> {
     for (const file of ['LOG', 'LOG.old']) {
       await rm(join(this.describeLocation(name), file), { force: true });

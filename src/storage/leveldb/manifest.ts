@@ -7,11 +7,13 @@ import { errorCode, namesIn } from '../files.js';
 import { isWellFormedTable, usedFiles } from './formats.js';
 
 /**
- * When LevelDB opens a database, it writes a new MANIFEST, makes the file CURRENT point to it, and
- * removes the old files without syncing first. After a power failure, CURRENT can therefore point
- * to the old MANIFEST although the write-ahead log of that MANIFEST is gone, and LevelDB does not
- * notice. This function therefore ignores CURRENT, and uses the newest MANIFEST that LevelDB
- * accepts as complete.
+ * Opens a database with the newest MANIFEST that LevelDB accepts as complete, regardless of which
+ * MANIFEST the file CURRENT points to.
+ *
+ * CURRENT cannot be trusted. When LevelDB opens a database, it writes a new MANIFEST, makes CURRENT
+ * point to it, and removes the old files without syncing first. After a power failure, CURRENT can
+ * therefore point to the old MANIFEST although the write-ahead log of that MANIFEST is gone.
+ * LevelDB does not notice that this log is missing.
  */
 export async function withNewestManifest<T>(location: string, open: () => Promise<T>): Promise<T> {
   const names = await namesIn(location);
@@ -44,7 +46,7 @@ async function assertWellFormedTables(
   names: readonly string[],
 ): Promise<void> {
   const tables = usedFiles(await readFile(join(location, manifest)))?.tables;
-  // One buffer for all tables, so that the check adds little to the memory of the member.
+  // Reuse one buffer for all tables, so that the check adds little to the member's memory usage.
   let buffer = Buffer.alloc(0);
   for (const name of names) {
     const bounds = name.endsWith('.ldb') && tables?.get(parseInt(name, 10));
@@ -61,9 +63,9 @@ async function assertWellFormedTables(
 }
 
 /**
- * Removes the tables and write-ahead logs that a closed database does not use. Needs no free space.
- * LevelDB does the same when it opens a database, but writes new files first, and so fails on a
- * full disk. Removes nothing if there is any doubt about the MANIFEST.
+ * Removes the tables and write-ahead logs that a closed database does not use. LevelDB also removes
+ * them when it opens a database, but it writes new files first, and so fails on a full disk. This
+ * function needs no free space. It removes nothing if there is any doubt about the MANIFEST.
  */
 export async function removeObsoleteFiles(location: string): Promise<void> {
   const names = await namesIn(location);

@@ -4,8 +4,8 @@ import { join } from 'node:path';
 import { FILLER, isWriteAheadLog } from './write-ahead-log.js';
 
 /**
- * How many bytes are added to the write-ahead log at a time. The next write has to wait until they
- * are synced.
+ * How many bytes of filler are appended to the write-ahead log at a time. The write that follows
+ * has to wait until all of these bytes are synced.
  */
 const PREALLOCATED_BYTES = 256 * 1024;
 /**
@@ -23,8 +23,8 @@ const STEP = Buffer.alloc(PREALLOCATED_BYTES, FILLER);
  * overwrite existing blocks, so their sync does not have to wait for the journal of the file system
  * (docs/decisions/0028).
  *
- * This class only appends to the file, so it cannot overwrite a batch. A wrong estimate or a
- * failure costs only speed.
+ * This class only appends to the file, so it cannot overwrite a batch. If it misjudges how much
+ * filler is left, or fails to append more, the only effect is that writes are slower.
  */
 export class Preallocation {
   /** The estimated number of filler bytes that remain after the last write. */
@@ -33,7 +33,8 @@ export class Preallocation {
   constructor(private readonly location: string) {}
 
   /**
-   * Must be called before each write. Returns whether `extend` should be called before the write.
+   * Subtracts a write from the estimate of the remaining filler. The caller must call this method
+   * before each write. If it returns true, the caller should call `extend` before writing.
    */
   use(writeBytes: number): boolean {
     const missingBytes = writeBytes + BATCH_OVERHEAD_BYTES - this.#unusedBytes;

@@ -2,10 +2,11 @@ import crc32c from 'crc-32/crc32c.js';
 import type { UnreadableEnd } from '../disk.js';
 
 /*
- * A write-ahead log of LevelDB (a file `*.log`) consists of blocks. A batch is one record, or
- * several if it crosses the end of a block. A record begins with a checksum (4 bytes,
- * little-endian), its length (2) and its type (1). If the space left in a block is too small for
- * this header, it stays unused. A MANIFEST has the same format.
+ * A write-ahead log of LevelDB (a `*.log` file) consists of blocks. A batch is stored as one
+ * record, or as several records if it crosses the end of a block. Each record begins with a header
+ * that holds a checksum (4 bytes, little-endian), the length (2 bytes) and the type (1 byte). If
+ * the space left in a block is too small for a header, that space stays unused. A MANIFEST has the
+ * same format.
  */
 const BLOCK_BYTES = 32 * 1024;
 const LENGTH_AT = 4;
@@ -15,9 +16,9 @@ const WHOLE_BATCH = 1;
 const END_OF_BATCH = 4;
 
 /**
- * The value of the bytes that are preallocated and not written yet. LevelDB reads them as a record
- * length that exceeds a block, and skips them. The value is neither 0 nor 0xff, because damaged
- * disks often return those values, and damage must not be mistaken for filler.
+ * The byte that fills preallocated space until a write overwrites it. LevelDB interprets filler as
+ * the header of a record that is longer than a block, and skips it. The byte is neither 0 nor 0xff,
+ * because damaged disks often return those values, and damage must not be mistaken for filler.
  */
 export const FILLER = 0xa5;
 
@@ -26,8 +27,8 @@ export function isWriteAheadLog(fileName: string): boolean {
 }
 
 /**
- * Returns null if the file consists of complete batches with correct checksums, followed only by
- * filler.
+ * Finds the unreadable end of a write-ahead log. Returns null if the file consists of complete
+ * batches with correct checksums, followed only by filler.
  */
 export function findUnreadableEnd(path: string, content: Buffer): UnreadableEnd | null {
   const offset = readBatches(content).intactBytes;
@@ -44,7 +45,10 @@ export function findUnreadableEnd(path: string, content: Buffer): UnreadableEnd 
 
 /** The beginning of a file, up to its first incomplete or damaged batch. */
 interface IntactBatches {
-  /** The contents of the records of each batch, as views. */
+  /**
+   * For each batch, the contents of its records. The buffers are not copies: they share memory with
+   * the buffer that holds the file.
+   */
   readonly batches: readonly Buffer[][];
   readonly intactBytes: number;
   /**
@@ -80,14 +84,14 @@ function nextRecordAt(end: number): number {
   return restOfBlock < HEADER_BYTES ? end + restOfBlock : end;
 }
 
-/** A checksum as LevelDB stores it. */
+/** Converts a checksum to the masked form in which LevelDB stores it. */
 function masked(checksum: number): number {
   return (((checksum >>> 15) | (checksum << 17)) + 0xa282ead8) >>> 0;
 }
 
 /**
- * Returns a part of the file without the first header of each block, so that values that cross a
- * block boundary are contiguous.
+ * Returns the bytes from `start` to `end`, but leaves out the record header at the beginning of
+ * each block. A value that crosses a block boundary is therefore contiguous in the result.
  */
 function joinBlocks(content: Buffer, start: number, end: number): Buffer {
   const parts: Buffer[] = [];
@@ -104,10 +108,11 @@ const MAX_LENGTH_BYTES = 2;
 const PUT = 1;
 
 /**
- * Searches the bytes of batches, which may be damaged, for everything that looks like a put of
- * `key`. The caller must verify each value, because the bytes can also be part of another value.
+ * Searches `batches`, which may be damaged, for byte sequences that look like a put of `key`, and
+ * yields the value of each. The caller must verify each result, because such a sequence can also
+ * occur inside the value of another put.
  *
- * @param key shorter than 128 bytes
+ * @param key must be shorter than 128 bytes
  */
 export function* findValues(batches: Buffer, key: Buffer, maxBytes: number): Iterable<Buffer> {
   const put = Buffer.concat([Buffer.of(PUT, key.length), key]);

@@ -5,9 +5,9 @@ import type { Machine, Scheduler } from './scheduler.js';
 export interface ClockFault {
   /** The initial time of the clock, in milliseconds. */
   readonly offsetMs: number;
-  /** Speed: 1 is exact, 1.1 is ten percent too fast. */
+  /** The speed of the clock. At 1 the clock is exact, and at 1.1 it runs ten percent too fast. */
   readonly rate: number;
-  /** Mean additional delay of sleeps. */
+  /** The mean time by which a sleep lasts longer than requested. */
   readonly jitterMs: number;
 }
 
@@ -46,7 +46,8 @@ export class SimClock implements Clock {
 }
 
 /**
- * The exact simulated time, for code that runs on none of the simulated machines, such as clients.
+ * A clock that shows the exact simulated time. It is used by clients and other code that does not
+ * run on a simulated machine.
  */
 export class SimulationClock implements Clock {
   constructor(private readonly scheduler: Scheduler) {}

@@ -25,8 +25,8 @@ export interface DiskSpeed {
 }
 
 /**
- * The disk as one process uses it. When the process crashes, Volume.crash decides which of its
- * unfinished operations take effect.
+ * One process's view of the simulated disk. When the process crashes, Volume.crash decides which of
+ * the unfinished disk operations take effect.
  */
 export class SimDisk implements Disk {
   readonly path: string;
@@ -55,7 +55,8 @@ export class SimDisk implements Disk {
         `database ${this.path}/${name} is damaged: half of its files are gone`,
       );
     }
-    // At open, LevelDB converts its write-ahead log to a synced table.
+    // Treat all visible data as synced, because LevelDB converts its write-ahead log to a synced
+    // table when it opens a database.
     stored.close(stored.visible);
     stored.isOpen = true;
     return new SimDatabase(this, name, stored, this.volume);
@@ -125,7 +126,10 @@ export class SimDisk implements Disk {
     });
   }
 
-  /** Waits for an operation of about `meanMs`. Never resolves if the process crashes first. */
+  /**
+   * Simulates the latency of an operation that takes `meanMs` on average. Never resolves if the
+   * process crashes first.
+   */
   delay(meanMs: number, label: string): Promise<void> {
     return new Promise((resolve) => this.later(this.latencyMs(meanMs), label, resolve));
   }
@@ -150,7 +154,10 @@ export class SimDisk implements Disk {
     return this.scheduler.nowMs;
   }
 
-  /** Removes or writes a file. If a crash interrupts it, it may or may not take effect. */
+  /**
+   * Removes or writes a file. If the process crashes meanwhile, the change may or may not take
+   * effect.
+   */
   async #change(label: string, apply: () => void): Promise<void> {
     this.volume.pendingChanges.add(apply);
     await this.delay(this.speed.writeMs + this.speed.syncMs, label);
@@ -246,9 +253,9 @@ class SimDatabase implements Database {
   }
 
   /**
-   * Decides whether a write fails. The first failed write stays among the unsynced writes, because
-   * it may have reached the disk, unless it failed for lack of space. Later writes fail without
-   * reaching the disk.
+   * Decides whether a write fails. The first write that fails may still have reached the disk, so
+   * it stays in the list of unsynced writes. The exception is a write that fails for lack of space.
+   * After the first failure, all writes fail without reaching the disk.
    */
   #drawFailure(batch: Batch): Error | null {
     const stored = this.stored;
@@ -316,7 +323,7 @@ class SimDiskError extends Error {
 
   constructor(
     message: string,
-    /** True for an injected fault; false for wrong use of the disk. */
+    /** True if the simulation injected the fault, and false if the caller misused the disk. */
     readonly isInjected = false,
   ) {
     super(message);

@@ -13,7 +13,7 @@ export interface NetworkFaults {
   readonly loss: number;
   /** Probability that a message arrives twice. */
   readonly duplication: number;
-  /** Fraction of the duplicates that arrive up to minutes later. */
+  /** Fraction of the duplicates that arrive very late, up to several minutes after the original. */
   readonly replay: number;
   /** Probability that a message is delayed so long that later ones arrive first. */
   readonly reorder: number;
@@ -28,7 +28,7 @@ export const perfectNetwork: NetworkFaults = {
   reorder: 0,
 };
 
-/** Maximum additional delay of messages that `reorder` selects. */
+/** The maximum additional delay of a message that is reordered (see NetworkFaults.reorder). */
 export const MAX_OVERTAKEN_MS = 500;
 const MIN_REPLAY_MS = 1_000;
 const MAX_REPLAY_MS = 180_000;
@@ -86,7 +86,10 @@ export class Links {
     this.#cloggedUntilMs[from * this.size + to] = untilMs;
   }
 
-  /** Removes all cuts and clogs. The general `faults` still apply. */
+  /**
+   * Repairs all links that are cut or clogged, and reopens all closed ports. The random faults in
+   * `faults` still apply.
+   */
   repairAll(): void {
     this.repairs++;
     this.closedPorts.clear();
@@ -104,8 +107,9 @@ export class Links {
   }
 
   /**
-   * Returns the delay of each copy of a message that arrives, in milliseconds. The list is empty if
-   * the message is lost, and has two delays if it is duplicated.
+   * Decides what happens to a message, and returns the delays after which it arrives, in
+   * milliseconds. The list normally has one delay. It is empty if the message is lost, and has two
+   * delays if the message is duplicated.
    */
   fate(
     from: number,

@@ -28,18 +28,18 @@ export interface NetworkOptions {
    */
   readonly accepts?: (from: Machine, to: Machine) => boolean;
   /**
-   * How long a member takes to notice that a connection is silent. Its requests on that connection
-   * then resolve to null.
+   * How long a member takes to notice that a connection is silent. The member's pending requests on
+   * that connection then resolve to null.
    */
   readonly silenceMs: number;
 }
 
-/** The handlers of a member for requests of its peers. */
+/** The methods with which a member handles requests from its peers. */
 type Handler = PeerHandler & Partial<PeerCallHandler>;
 
 interface Endpoint {
   readonly machine: Machine;
-  /** The handler of the running process. Null while it is down. */
+  /** The handler of the process that runs on the machine, or null while no process is running. */
   handler: Handler | null;
 }
 
@@ -49,18 +49,22 @@ interface Call<N extends RpcName> {
   readonly from: Machine;
   readonly boot: number;
   readonly endpoint: Endpoint;
-  /** The request or the reply will not arrive. */
+  /** True if the request or its reply will never arrive. */
   isLost: boolean;
   readonly end: (reply: Rpcs[N]['reply'] | null) => void;
 }
 
 /**
- * Transports RPCs between the members of a simulated cluster, as bytes. As in src/transport, a
- * request has no timeout: it ends with its reply, however late, or with its connection.
+ * Carries RPCs between the members of a simulated cluster, and encodes each message as bytes. As in
+ * src/transport, a request has no timeout. It stays pending until its reply arrives, however late,
+ * or until its connection breaks.
  */
 export class Network {
   readonly #endpoints = new Map<MemberId, Endpoint>();
-  /** The processes that compare their incarnations with those of their peers. */
+  /**
+   * The identities that were registered with `identify`, by machine. Two processes compare their
+   * incarnations when they connect only if both are registered here.
+   */
   readonly #incarnations = new Map<
     Machine,
     { readonly id: MemberId; readonly identity: MemberIdentity }
@@ -81,8 +85,8 @@ export class Network {
   }
 
   /**
-   * Registers the identity of the process that now runs on `machine`. The process uses it to
-   * compare its incarnation with those of its peers.
+   * Registers the identity of the process that now runs on `machine`. When the process connects to
+   * a peer, the two use their identities to compare incarnations.
    */
   identify(id: MemberId, machine: Machine, identity: MemberIdentity): void {
     this.#incarnations.set(machine, { id, identity });
@@ -98,8 +102,8 @@ export class Network {
   }
 
   /**
-   * Simulates Transport.isDown. The refusal of a connection is treated like a message: it takes as
-   * long to arrive, and it can be lost.
+   * Simulates Transport.isDown. The refusal of a connection is treated like a message: it arrives
+   * after the same delay as a message would, and it can be lost.
    */
   #isDown(from: Machine, boot: number, peer: MemberId): Promise<boolean> {
     const { scheduler, links, silenceMs } = this.options;
@@ -153,7 +157,8 @@ export class Network {
     const { rpc, from, boot, endpoint } = call;
     const to = endpoint.machine;
     // The first request on a connection counts as sent only once both ends have accepted the
-    // connection, so it is reported to the observer later.
+    // connection. Such a request is therefore reported to the observer when it arrives, and not
+    // here.
     const isConnected =
       !this.#incarnations.has(from) || this.#connections.has(connectionKey(from, boot, to));
     if (isConnected) observer?.onRequest(from, rpc, args);
@@ -165,8 +170,8 @@ export class Network {
       : [];
     call.isLost = delays.length === 0;
     const { repairs } = links;
-    // The real transport never duplicates a message. Members rely on that only for forwarded
-    // proposals, so the simulation may duplicate all other messages.
+    // The real transport never duplicates a message. Members rely on this guarantee only for
+    // forwarded proposals, so the simulation may duplicate all other messages.
     for (const delayMs of rpc === 'forwardProposals' ? delays.slice(0, 1) : delays) {
       scheduler.arriveAt(to, delayMs, rpc, () => {
         // Drop a TimeoutNow that was sent before the links were repaired. It would start an
@@ -189,8 +194,8 @@ export class Network {
   }
 
   /**
-   * Whether both processes accept the connection. They compare their incarnations when it opens, as
-   * in src/transport.
+   * Whether both processes accept the connection. As in src/transport, they compare their
+   * incarnations when the connection opens.
    */
   #connect(from: Machine, boot: number, to: Machine): boolean {
     const connection = connectionKey(from, boot, to);
@@ -210,7 +215,8 @@ export class Network {
   }
 
   /**
-   * Calls the handler of the process that runs when the request arrives, and sends the reply back.
+   * Passes a request that has just arrived to the process that is now running on the receiving
+   * machine, and sends the reply back.
    */
   async #receive<N extends RpcName>(call: Call<N>, args: Rpcs[N]['args']): Promise<void> {
     const { scheduler, links, observer } = this.options;
@@ -254,7 +260,10 @@ function connectionKey(from: Machine, boot: number, to: Machine): string {
   return `${from.name}#${boot} ${to.name}#${to.boot}`;
 }
 
-/** Formats a message for the trace: numbers and flags, and lengths instead of bytes. */
+/**
+ * Formats a message for the trace. Numbers and flags are shown as they are. For buffers and arrays,
+ * only the length is shown.
+ */
 function brief(message: object): string {
   const parts = Object.entries(message).map(([name, value]: [string, unknown]) => {
     if (Array.isArray(value)) return `${name}=[${value.length}]`;

@@ -1,9 +1,9 @@
 import type { Random } from '../../lib/random.js';
 
 /**
- * A random number generator with a 64-bit seed: sfc32 by Chris Doty-Humphrey, initialized with
- * SplitMix64. Each part of a simulation uses its own fork, so that an additional draw in one part
- * does not change the others.
+ * A random number generator with a 64-bit seed. The algorithm is sfc32 by Chris Doty-Humphrey,
+ * initialized with SplitMix64. Each part of a simulation gets its own generator from `fork`, so
+ * that an additional draw in one part does not change the numbers that the other parts get.
  */
 export class SeededRandom implements Random {
   readonly seed: bigint;
@@ -23,8 +23,8 @@ export class SeededRandom implements Random {
   }
 
   /**
-   * Creates a generator for the part called `name`. It depends only on the seed and the name, not
-   * on earlier draws.
+   * Creates a generator for the part of the simulation called `name`. The new generator depends
+   * only on the seed and the name, not on earlier draws.
    */
   fork(name: string): SeededRandom {
     let hash = this.seed ^ 0xcbf2_9ce4_8422_2325n;
@@ -44,7 +44,7 @@ export class SeededRandom implements Random {
     return sum >>> 0;
   }
 
-  /** Uniform in [0, 1), 53 bits. */
+  /** Returns a uniformly distributed number in [0, 1), made from 53 random bits. */
   unit(): number {
     return ((this.word() >>> 5) * 0x400_0000 + (this.word() >>> 6)) / 2 ** 53;
   }

@@ -38,13 +38,13 @@ export class Machine {
     if (this.status === 'up') this.status = 'paused';
   }
 
-  /** Whether process `boot` is still running. */
+  /** Whether the process with the number `boot` is still running. */
   runs(boot: number): boolean {
     return this.status !== 'down' && this.boot === boot;
   }
 }
 
-/** If one event schedules more than this many new events, it is considered an endless loop. */
+/** If one event schedules more than this many new events, the scheduler assumes an endless loop. */
 const MAX_CALLS_PER_EVENT = 200_000;
 /**
  * The number of events after which the scheduler yields to Node's event loop, so that Node can
@@ -61,7 +61,7 @@ function isNextTickFake(): boolean {
   return 'clock' in nextTick;
 }
 
-/** Works like setImmediate, but uses messages because fake timers do not intercept them. */
+/** Works like setImmediate, but uses a MessageChannel, which fake timers do not intercept. */
 class TurnChannel {
   readonly #channel = new MessageChannel();
   #task: () => void = () => {};
@@ -74,7 +74,7 @@ class TurnChannel {
     port1.on('message', () => this.#task());
   }
 
-  /** Only one task can wait at a time. */
+  /** Runs `task` in the next turn of the event loop. Only one task can wait at a time. */
   inNextTurn(task: () => void): void {
     this.#task = task;
     this.#channel.port1.postMessage(null);
@@ -86,14 +86,16 @@ class TurnChannel {
 }
 
 /**
- * Simulated time. Runs events in their order in time, one by one, each with all promise
- * continuations that it causes. Nothing depends on the real machine, so the seed determines the
- * whole run.
+ * Simulates time. The scheduler runs events one by one in chronological order, and lets all promise
+ * continuations of an event run before the next event. Nothing depends on the real machine, so the
+ * seed determines the whole run.
  */
 export class Scheduler {
   /** Simulated milliseconds since the start. */
   nowMs = 0;
-  /** Called with the machine of each event, after the event and all its continuations have run. */
+  /**
+   * Called after each event and all its continuations have run. It receives the event's machine.
+   */
   afterEvent: (machine: Machine | null) => void = () => {};
   readonly #heap = new EventHeap();
   #sequence = 0;
@@ -101,7 +103,7 @@ export class Scheduler {
   #running = false;
   #failure: Error | null = null;
 
-  /** @param trace gets a line before each event */
+  /** @param trace is called before each event with a line of text that describes the event */
   constructor(
     private readonly random: SeededRandom,
     private readonly trace?: (line: string) => void,
@@ -113,7 +115,8 @@ export class Scheduler {
   }
 
   /**
-   * Schedules an event of process `boot` on `machine`. It does not happen if the process has ended.
+   * Schedules an event for the process with the number `boot` on `machine`. The event is dropped if
+   * that process has ended by the time the event is due.
    */
   afterOn(
     machine: Machine | null,
@@ -147,8 +150,8 @@ export class Scheduler {
   }
 
   /**
-   * Schedules an event that reaches `machine` from outside. The process that runs at that time
-   * receives it.
+   * Schedules an event that reaches `machine` from outside. The event goes to whichever process is
+   * running when it arrives.
    */
   arriveAt(machine: Machine, delayMs: number, label: string, run: () => void): SimEvent {
     return this.afterOn(machine, null, delayMs, label, run);
@@ -185,9 +188,9 @@ export class Scheduler {
   }
 
   /**
-   * Runs events until `done` returns true (checked after each event), until simulated time
-   * `limitMs`, or until no event is left. Resolves to whether `done` has returned true. Rejects
-   * with the error that an event threw or `fail` received.
+   * Runs events until `done` returns true (checked after each event), until the simulated time
+   * reaches `limitMs`, or until no event is left. Resolves to whether `done` has returned true.
+   * Rejects if an event throws an error, or if an error is passed to `fail`.
    */
   run(limitMs: number, done: () => boolean = () => false): Promise<boolean> {
     if (this.#running) throw new Error('the scheduler is running already');
@@ -222,8 +225,8 @@ export class Scheduler {
   }
 
   /**
-   * Returns the next event within the limit, and advances the time to it. Skips cancelled events
-   * and those of ended processes.
+   * Returns the next event that is due by `limitMs`, and advances the time to that event. Skips
+   * events that were cancelled or whose process has ended.
    */
   #next(limitMs: number): SimEvent | null {
     for (;;) {
@@ -257,7 +260,7 @@ export interface SimEvent {
   tie: number;
   /** Decides the order of events with the same time and the same `tie`. */
   readonly sequence: number;
-  /** The machine of the event, or null. */
+  /** The machine on which the event happens, or null if the event belongs to no machine. */
   readonly machine: Machine | null;
   /**
    * The process that the event belongs to. If null, the event goes to whichever process runs at

@@ -2,20 +2,20 @@ import { BTree } from '../../lib/btree.js';
 import type { BatchOperation } from '../../storage/disk.js';
 import type { SeededRandom } from './random.js';
 
-/** Keys are latin1 strings, which sort like their bytes. */
+/** The key-value pairs of a database. Keys are latin1 strings, which sort in byte order. */
 export type Pairs = BTree<string, Buffer>;
 
 /** A write that is in progress or done. */
 export interface Batch {
   readonly operations: readonly (readonly [string, Buffer | null])[];
-  /** The write has completed. Without a sync, a power failure can still lose it. */
+  /** Whether the write has completed. Until it is synced, a power failure can still lose it. */
   written: boolean;
 }
 
-/** A killed process loses no completed writes. A power failure loses writes without sync. */
+/** A killed process loses no completed writes. A power failure can lose unsynced writes. */
 export type CrashMode = 'kill' | 'power';
 
-/** Maximum number of synced writes that a faulty disk can lose. */
+/** How many of its latest synced writes a database remembers. A faulty disk can lose only those. */
 const MAX_LOST_WRITES = 40;
 
 /** The content of one database on a disk. */
@@ -24,19 +24,22 @@ export class StoredDatabase {
   synced: Pairs = new BTree();
   /** The content that readers see: `synced` and all later writes. */
   visible: Pairs = new BTree();
-  /** The writes that are not synced yet, in call order. A crash keeps a prefix of them. */
+  /**
+   * The writes that are not synced yet, in the order in which they were requested. A prefix of this
+   * list survives a crash.
+   */
   unsynced: Batch[] = [];
   isOpen = false;
   /**
-   * A write has failed. Like LevelDB, the database then rejects all writes until it is opened
-   * again.
+   * Whether a write has failed. Like LevelDB, the database then rejects all writes until it is
+   * opened again.
    */
   hasFailed = false;
   /** Whether a crash has interrupted the removal of this database. If so, it cannot be opened. */
   isDamaged = false;
   /**
-   * The last synced writes, oldest first, each with the content before it. Null if the simulation
-   * never loses synced writes.
+   * The latest synced writes, oldest first. Each entry also holds the content that the database had
+   * before that write. Null if the simulation never loses synced writes.
    */
   recent: { readonly before: Pairs; readonly batch: Batch }[] | null = null;
 
@@ -65,7 +68,7 @@ export class StoredDatabase {
     return kept;
   }
 
-  /** Sets the content that the next process finds. */
+  /** Closes the database. The next process that opens it finds `content` in it. */
   close(content: Pairs): void {
     this.synced = content;
     this.visible = content.clone();
@@ -104,7 +107,7 @@ export class StoredDatabase {
   }
 }
 
-/** Observes what becomes durable on one machine. */
+/** Is notified when data becomes durable on the disk of one machine. */
 export interface VolumeObserver {
   onSynced(database: string, batches: readonly Batch[]): void;
   /** Called after the disk has lost or changed durable data. */
@@ -117,13 +120,13 @@ export interface VolumeImage {
   readonly files: ReadonlyMap<string, Buffer>;
 }
 
-/** The disk of one machine. It outlives the processes. */
+/** The disk of one machine. Its content remains when a process on the machine ends. */
 export class Volume {
   readonly databases = new Map<string, StoredDatabase>();
   readonly files = new Map<string, Buffer>();
   /**
-   * The renames and writes of small files that are in progress. Each takes effect atomically, at
-   * some moment between its call and its completion.
+   * The operations on small files (renames and writes) that are in progress. Each takes effect
+   * atomically, at some moment between its start and its completion.
    */
   readonly pendingChanges = new Set<() => void>();
   observer: VolumeObserver | null = null;
@@ -131,9 +134,11 @@ export class Volume {
   stalledUntilMs = 0;
   /** The simulated time, in milliseconds, at which the last running operation ends. */
   busyUntilMs = 0;
-  /** Longest latency of an operation, apart from stalls. */
+  /**
+   * The maximum latency of an operation, not counting the time during which the disk is stalled.
+   */
   longestMs = Infinity;
-  /** The next write to any database fails. */
+  /** If true, the next write fails, whichever database it goes to. */
   failNextWrite = false;
   /**
    * Whether databases keep a record of their last synced writes, which the simulation needs in
@@ -162,7 +167,10 @@ export class Volume {
     }
   }
 
-  /** Damages a database of a stopped machine. `damage` returns whether it has changed anything. */
+  /**
+   * Damages a database of a stopped machine. The callback `damage` must return whether it has
+   * changed anything.
+   */
   damage(name: string, damage: (database: StoredDatabase) => boolean): boolean {
     const database = this.databases.get(name);
     if (database === undefined || !damage(database)) return false;
