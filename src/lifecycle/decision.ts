@@ -132,10 +132,10 @@ export interface MemberState {
   /** How long the member has been running, in election timeouts. */
   readonly runningTimeouts: number;
   /**
-   * The peers whose URLs in the member list this member must not use yet. A replica that starts at
-   * a new address may be running on a copy of a member's data, and that copy may be meant for
-   * another cluster. So the replica does not use the listed URLs until its own discovery has found
-   * the cluster.
+   * The peers that this member must not contact yet at the URLs in the member list. A replica that
+   * starts at a new address may be running on a copy of a member's data, and that copy may be meant
+   * for another cluster. So the replica does not use the listed URLs until its own discovery has
+   * found the cluster.
    */
   readonly unconfirmedPeers: readonly bigint[];
 }

@@ -29,7 +29,7 @@ export class RestartForRepair extends MemberError {
  */
 export class Repair {
   /**
-   * The id of a reachable peer according to which this member was removed from the cluster. While
+   * The id of a reachable peer that reports that this member was removed from the cluster. While
    * this field is set, this member refuses to repair the cluster.
    */
   removalKnownBy: bigint | undefined;

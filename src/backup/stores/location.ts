@@ -115,9 +115,10 @@ async function requireTrueName(path: string, file: ListedFile, files: FileStore)
   }
   // Both the file's name and its content list the timelines that this backup supersedes (`after`).
   // If a timeline appears only in the name, and the store still has backups of that timeline,
-  // reject the file: a false name would make a restore skip those backups. Such a name can also be
-  // genuine, because `timelinesBefore` adds timelines that ran at the same time as the backup's
-  // own. But in that case a restore waits for an operator anyway, so the rejection does no harm.
+  // reject the file: if the name is wrong, a restore would skip those backups by mistake. This
+  // check can also reject a correct name, because `timelinesBefore` adds any timeline that ran at
+  // the same time as the backup's timeline. That does no harm, because an operator must then choose
+  // the backup to restore anyway.
   const unproven = claimed.after.filter((id) => !found.after.includes(id));
   if (file.isNamed || unproven.length === 0) return;
   const stored = scheduledAmong((await files.list()) ?? []);

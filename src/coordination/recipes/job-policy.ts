@@ -240,8 +240,8 @@ function reachedByMost(times: readonly number[]): number {
 }
 
 /**
- * Returns when this replica must publish its next clock reading. A reading is due at each tick, and
- * at least every CHECKPOINT_MS.
+ * Returns the time at which this replica must publish its next clock reading. A reading is due at
+ * each tick, and at least every CHECKPOINT_MS.
  */
 export function clockDueAt(schedule: Schedule, state: JobState, self: string, now: number): number {
   const own = state.clocks.get(self);

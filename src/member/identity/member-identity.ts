@@ -60,7 +60,7 @@ export class MemberIdentity implements ClusterIdentity {
     private readonly knownMembers: KnownMembers,
     /** Stops the member permanently. */
     private readonly leave: (reason: MemberError) => void,
-    /** Called when a peer's log has entries that are missing from this member's cluster. */
+    /** Called when a peer has diverged: its log has entries that the cluster's log lacks. */
     private readonly onDivergence: (peer: bigint) => void,
   ) {
     const id = BigInt(context.random.below(2 ** 48 - 1));
