@@ -94,8 +94,8 @@ const STATUSES: Readonly<
   MEMBER_BACKUP_EXPIRED: {
     code: Status.ABORTED,
     message:
-      'raftkv: the backup kept too much compacted history on disk while it was read; ' +
-      'read it faster, or free disk space',
+      'raftkv: the backup was aborted because it kept too much compacted history on disk; ' +
+      'download the backup faster, or free up disk space',
   },
   MEMBER_DATA_UNAVAILABLE: SERVER_STOPPED,
   MEMBER_DATA_DAMAGED: SERVER_STOPPED,

@@ -95,7 +95,7 @@ async function lockUnlessReadOnly(dataDir: string): Promise<() => Promise<void>>
     if (!(thrown instanceof DirectoryLockedError)) throw thrown;
     throw new ConfigError(
       `data directory ${dataDir} is in use; ` +
-        'save a running member with --endpoints instead of --data-dir',
+        'to back up a running member, use --endpoints instead of --data-dir',
     );
   });
 }
@@ -148,7 +148,7 @@ async function onlyKvDatabase(disk: Disk): Promise<string> {
   const [name, other] = names;
   if (name === undefined) throw new DamageError(disk.path, 'the key space is missing');
   if (other === undefined) return name;
-  const found = `the log, which says whether ${name} or ${other} is in use, cannot be read`;
+  const found = `cannot tell whether ${name} or ${other} is in use, because the log cannot be read`;
   throw new DamageError(
     disk.path,
     found,
@@ -160,7 +160,7 @@ function requireVersion(commandVersion: number): void {
   if (commandVersion >= FIRST_COMMAND_VERSION && commandVersion <= COMMAND_VERSION) return;
   throw new ConfigError(
     `the log has commands of version ${commandVersion}, which this build cannot apply; ` +
-      'save the backup with the release of raftkv that has used this data directory',
+      'save the backup with the release of raftkv that last used this data directory',
   );
 }
 

@@ -171,8 +171,8 @@ export class ScheduledBackups {
     if (rival === undefined) return '';
     const more = others.length > 0 ? ` and ${others.length} more` : '';
     return (
-      `its backups compete with ${rival.name}${more}; ` +
-      'move the obsolete files away, so that a restore cannot choose them'
+      `the backup location also contains ${rival.name}${more}, ` +
+      'which a restore could choose instead; move the obsolete files away'
     );
   }
 

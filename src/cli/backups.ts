@@ -79,7 +79,7 @@ export async function findBackup(store: BackupStore, name: string | null): Promi
   if (!parseS3Url(location)) return { name, sizeBytes: 0, isNamed: true };
   const found = (await listFiles(store)).find((file) => file.name === name);
   if (found) return { ...found, isNamed: true };
-  throw commandError(`${location} does not exist; end the URL with a slash if it is a prefix`);
+  throw commandError(`${location} does not exist; if you mean a prefix, end the URL with a slash`);
 }
 
 /**

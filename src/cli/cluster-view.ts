@@ -64,7 +64,7 @@ export async function viewCluster(globals: Globals) {
   if (withLeader && !described.members.some(({ id }) => id === first.memberId)) {
     throw new Failure(
       ExitCode.unhealthy,
-      `member ${formatId(first.memberId)} answers without a leader, and the cluster at ` +
+      `member ${formatId(first.memberId)} reports that it has no leader, and the cluster at ` +
         `${withLeader.endpoint} does not list it; that member was removed, or is a copy, ` +
         'so stop it or use another endpoint',
     );
@@ -81,7 +81,9 @@ export async function viewCluster(globals: Globals) {
     // The endpoint may be served by a member of another cluster, for example if the member was
     // restarted with an empty data directory.
     const isForeign = answers.some((one) => one.endpoint === endpoint && !ours.includes(one));
-    const reason = isForeign ? 'a member of another cluster answers' : (failure ?? error);
+    const reason = isForeign
+      ? 'a member of another cluster answers at this endpoint'
+      : (failure ?? error);
     return { ...member, endpoint, isRunning: false, error: reason };
   });
   return { ...described, members: members.sort((a, b) => (a.name < b.name ? -1 : 1)) };

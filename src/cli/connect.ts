@@ -180,7 +180,7 @@ const ADVICE: ReadonlyMap<string, string> = new Map([
 
 const UNREACHABLE_ADVICE =
   'check that a member is running there, add other members to --endpoints, ' +
-  'use --embedded for the member of an application, or start a cluster with `raftkv dev`';
+  'use --embedded if the member runs inside an application, or start a cluster with `raftkv dev`';
 
 /**
  * Converts an error to a message for the user. Returns null if the error is a bug, which should be
@@ -217,7 +217,7 @@ function explainCall(error: ClientError, globals: Globals | undefined, unreachab
   const { code, reason, message, endpoint } = error;
   const outcome =
     error.maybeApplied && !error.retryable
-      ? '; the request may have been applied, so check before you repeat it'
+      ? '; the request may have been applied, so check its effect before you repeat it'
       : '';
   const report = (advice = '') => `${endpoint}: ${explainEndpoint(error)}${advice}${outcome}`;
   switch (code) {

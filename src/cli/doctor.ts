@@ -119,7 +119,7 @@ export function checkDescriptors(limit = descriptorLimit()): Finding[] {
   if (limit === Infinity) return [];
   if (limit >= ENOUGH_DESCRIPTORS) return [ok('open files', `limit ${limit}`)];
   const advice =
-    `raise it to at least ${ENOUGH_DESCRIPTORS} (ulimit -n, or LimitNOFILE= in systemd), ` +
+    `raise the limit to at least ${ENOUGH_DESCRIPTORS} (ulimit -n, or LimitNOFILE= in systemd), ` +
     'because each client needs an open file';
   return [warning('open files', `limit ${limit}`, advice)];
 }
@@ -169,10 +169,10 @@ function checkDirectory(directory: string, quotaBytes: number): Promise<Finding[
 function judgeSpace(freeBytes: number, quotaBytes: number, path: string): Finding {
   const found = `${humanBytes(freeBytes)} at ${path}`;
   if (freeBytes < REQUIRED_FREE_BYTES) {
-    return error('free space', found, 'free disk space; a member stops when its disk is full');
+    return error('free space', found, 'free up disk space; a member stops when its disk is full');
   }
   if (freeBytes >= quotaBytes) return ok('free space', found);
-  const advice = 'free disk space, or lower --quota-backend-bytes';
+  const advice = 'free up disk space, or lower --quota-backend-bytes';
   return warning('free space', `${found} is less than the quota`, advice);
 }
 
@@ -184,7 +184,7 @@ function checkRestoreSource({ restoreFrom }: ServerConfig): Finding[] {
   if (restoreFrom === null || parseS3Url(restoreFrom) !== null) return [];
   if (restoreFrom === NO_RESTORE || fs.existsSync(restoreFrom)) return [];
   const advice =
-    'members without data wait until one of them has this path: put the backup there, ' +
+    'members without data wait until this path exists on one of them: put the backup there, ' +
     'or create the folder if the cluster is new';
   return [warning('restore-from', `${resolve(restoreFrom)} does not exist`, advice)];
 }
@@ -253,7 +253,7 @@ function checkPeers(config: ServerConfig, members: ClusterCheck['members'], time
   const { bootstrap } = config;
   const isSecure = config.listenPeerUrls.some((at) => at.isSecure);
   if (config.join.length > 0) {
-    const advice = 'if its member was removed, delete the address from --join; otherwise ';
+    const advice = 'if that replica was removed, delete the address from --join; otherwise ';
     return Promise.all(
       config.join.map((text) => check('a replica', parseAddress('--join', text, isSecure), advice)),
     );

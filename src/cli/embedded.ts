@@ -11,7 +11,7 @@ import type { CommandLine } from './parse.js';
 export const embeddedFlags = {
   embedded: toggle('use the member embedded in a local application, with all permissions'),
   'data-dir': value(
-    'dataDir of the application, if it has one; ' +
+    'the dataDir option of the application that embeds the member, if it sets one; ' +
       'implies --embedded, except in commands that have their own --data-dir',
   ),
 } satisfies Flags;
@@ -67,7 +67,7 @@ export async function selectEmbedded(command: Command, line: CommandLine) {
   if (conflict !== undefined) {
     throw badArguments(
       `--${conflict} cannot be used with --embedded or --data-dir, ` +
-        'which select a member on this machine and have all permissions',
+        'because those flags connect to a member on this machine with all permissions',
     );
   }
   const given = new Map([...line.given].filter(([flag]) => flag !== 'data-dir'));

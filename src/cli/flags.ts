@@ -152,7 +152,10 @@ export function rangeFields(
 export const consistency = parsed(
   (text) => {
     if (text === 'l' || text === 's') return { isLinearizable: text === 'l' };
-    throw new Failure(ExitCode.unsupported, `unknown consistency flag "${text}"; use l or s`);
+    throw new Failure(
+      ExitCode.unsupported,
+      `unknown consistency flag "${text}"; use l (linearizable) or s (serializable)`,
+    );
   },
   'l: linearizable, s: serializable',
   'l',

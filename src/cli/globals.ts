@@ -22,7 +22,9 @@ export const globalFlags = {
   'command-timeout': duration('timeout for a request', '5s'),
   'write-out': { ...parsed(parseFormat, 'output format', 'simple'), alias: 'w', choices: FORMATS },
   hex: toggle('print keys and values as hex-encoded strings, and IDs in hexadecimal'),
-  'cert-dir': value('client folder from `raftkv certs`; replaces --cacert, --cert and --key'),
+  'cert-dir': value(
+    'client certificate folder created by `raftkv certs`; replaces --cacert, --cert and --key',
+  ),
   cacert: value('verify server certificates with this CA bundle; enables TLS'),
   cert: value('client certificate (PEM file)'),
   key: value('private key of --cert (PEM file)'),
@@ -31,7 +33,7 @@ export const globalFlags = {
     default: true,
   },
   'insecure-skip-tls-verify': toggle('do not verify server certificates'),
-  user: value('username[:password] for authentication; prompts for a missing password'),
+  user: value('username[:password] for authentication; prompts for the password if omitted'),
   password: value('password for authentication, if --user does not contain it'),
   'auth-jwt-token': value('JSON Web Token for authentication, instead of --user'),
   'discovery-srv': {

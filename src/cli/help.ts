@@ -46,11 +46,11 @@ function globalFlagsHelp(): Promise<string> {
     .options(globalFlags)
     .group(
       Object.keys(globalFlags),
-      'Global flags (each can be an environment variable, such as RAFTKV_ENDPOINTS):',
+      'Global flags (each can also be set by an environment variable, such as RAFTKV_ENDPOINTS):',
     )
     .options(embeddedFlags)
     .group(Object.keys(embeddedFlags), 'Global flags for an embedded member on this machine:')
-    .epilogue('To complete commands in bash, zsh or fish: source <(raftkv completion bash)')
+    .epilogue('To enable tab completion (bash, zsh or fish): source <(raftkv completion bash)')
     .getHelp();
 }
 

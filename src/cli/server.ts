@@ -231,7 +231,7 @@ function systemdNotifier(logger: Logger): () => void {
     throw new ConfigError(
       `cannot notify systemd: ${reason}; ` +
         'install libsystemd.so.0 and the package koffi (npm install koffi), ' +
-        'or start without NOTIFY_SOCKET (Type=exec in the unit)',
+        'or start without NOTIFY_SOCKET (set Type=exec in the systemd unit)',
     );
   }
 }

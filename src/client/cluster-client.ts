@@ -38,7 +38,7 @@ export interface ClusterClientOptions {
 }
 
 /** Validates the option `auth`, which must be a `Login` or a `Token`. */
-const AUTH = rule('{ username, password } or { token }, with strings', (value) => {
+const AUTH = rule('{ username, password } or { token } with string values', (value) => {
   if (!isObject(value)) return false;
   const names = Object.keys(value).sort().join();
   const areStrings = Object.values(value).every((one) => typeof one === 'string');

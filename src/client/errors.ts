@@ -163,7 +163,7 @@ export function ignoreReason(reason: ClientErrorReason) {
 
 /** A hint for error messages that tells the user how to find the client port. */
 export const CLIENT_PORT_HINT =
-  'endpoints are the URLs of --listen-client-urls, port 2379 by default';
+  "endpoints must be a member's --listen-client-urls (port 2379 by default)";
 
 /**
  * Matches the error message of a gRPC server that does not offer etcd's services, for example when

@@ -248,19 +248,19 @@ function parseEndpoint(endpoint: string) {
 const EXPLANATIONS = new Map([
   [/ECONNREFUSED/, 'connection refused'],
   [/ENOTFOUND/, 'this host name is not known'],
-  [/EAI_AGAIN/, 'DNS fails for this host name'],
+  [/EAI_AGAIN/, 'the DNS lookup of this host name failed'],
   [/EHOSTUNREACH|ENETUNREACH/, 'no route to this host'],
   [
     /^Failed to connect|socket hang up|Connection closed|ECONNRESET|EPIPE/,
-    'the peer closed the connection; it may want TLS (https://), or another certificate',
+    'the peer closed the connection; it may require TLS (https://) or a different certificate',
   ],
   [/the peer does not use TLS/, 'the peer does not use TLS; use http:// to connect without it'],
   [
     // Matches the error that Node reports if the server's first bytes are not HTTP/2, and the error
     // of a TLS handshake that did not negotiate HTTP/2.
     /^Protocol error|the peer answers in HTTP\/1\.1/,
-    'this port does not serve gRPC; is it a replica that waits to join (see `raftkv status`), ' +
-      'a proxy that supports only HTTP/1.1, ' +
+    'this port does not serve gRPC; is it a replica that is waiting to join ' +
+      '(see `raftkv status`), a proxy that supports only HTTP/1.1, ' +
       `a metrics port, or another program? ${CLIENT_PORT_HINT}`,
   ],
 ]);

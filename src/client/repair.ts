@@ -52,5 +52,5 @@ export async function executeRepair(
     if (state.clusterId !== clusterId) return state;
     await clock.sleep(POLL_MS);
   }
-  throw new ClientError('CLIENT_TIMEOUT', 'the member has not repaired its cluster; see its log');
+  throw new ClientError('CLIENT_TIMEOUT', "the repair has not finished yet; see the member's log");
 }

@@ -60,7 +60,7 @@ export function createTlsSource(
   const { ca, cert, key, caFile, certFile, keyFile } = options;
   const hasPem = (ca ?? cert ?? key) !== undefined;
   if (hasPem && (caFile ?? certFile ?? keyFile) !== undefined) {
-    throw refusal('pass ca, cert and key either all as PEM or all as files');
+    throw refusal('pass ca, cert and key either all as PEM data or all as file paths');
   }
   const describe = (option: string, path: string | undefined, pem: unknown) =>
     (path ?? pem) === undefined ? null : { option: names(option), path: path ?? '(PEM)' };

@@ -138,7 +138,7 @@ function readKey(path: string, shown: string, signMethod: SignMethod, isPublic =
     throw invalid(
       isPublic
         ? 'contains neither a public key nor a certificate in PEM format'
-        : 'does not contain a private key in PEM format without a passphrase',
+        : 'does not contain a private key in PEM format, or the key is protected by a passphrase',
     );
   }
   const type = key.asymmetricKeyType;

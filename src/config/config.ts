@@ -109,7 +109,7 @@ function resolve(
   if (schedule !== undefined && values.backupDir === null) {
     throw new ConfigError(
       `${names[schedule]} is set, but no backups are written without ${names.backupDir}; ` +
-        'set it to a folder or to s3://BUCKET/PREFIX/',
+        `set ${names.backupDir} to a folder or to s3://BUCKET/PREFIX/`,
     );
   }
   const isReplica = isSelfManaged(values);

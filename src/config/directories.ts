@@ -12,12 +12,12 @@ export function listDirectories({ dataDir, walDir }: Directories): string[] {
   return walDir === null ? [dataDir] : [dataDir, walDir];
 }
 
-const NOT_WRITABLE = 'is not writable for this user; change its owner';
+const NOT_WRITABLE = 'is not writable by this user; change its owner';
 
 /** The explanation to show for each error code of the operating system. */
 const PROBLEMS: Readonly<Record<string, string>> = {
   EEXIST: 'is a file; use a directory, or remove the file',
-  ENOTDIR: 'cannot be created because a parent is a file; use another directory',
+  ENOTDIR: 'cannot be created because part of its path is a file; use another directory',
   EACCES: NOT_WRITABLE,
   EPERM: NOT_WRITABLE,
   EROFS: 'is on a read-only file system; use another directory',

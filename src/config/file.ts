@@ -67,7 +67,7 @@ export function readConfigFile(path: string): GatheredOptions {
     const isNanoseconds = findOption(flag)?.kind.label === 'duration' && /^[1-9]\d*$/.test(text);
     if (isNanoseconds) {
       warnings.push(
-        `${place} ${text} is read as nanoseconds, as etcd does; write a unit, such as 10s`,
+        `${place} ${text} is read as nanoseconds, as in etcd; add a unit, such as 10s`,
       );
     }
     const option = { place, text: isNanoseconds ? `${text}ns` : text };

@@ -70,7 +70,7 @@ export function splitList(text: string, option: string): string[] {
   const entries = nonEmptyParts(text, ',');
   if (entries.length > 0) return entries;
   throw new ConfigError(
-    `${option}: "${text}" has only empty entries; add one, or remove the option`,
+    `${option}: "${text}" has only empty entries; add a value, or remove the option`,
   );
 }
 

@@ -80,9 +80,9 @@ export function requireHeapFor(memoryBytes: number): void {
   if (memoryBytes <= MEMORY_TOLERANCE * keyBytes) return;
   const mib = Math.round(keyBytes / MIB);
   throw new ConfigError(
-    `the keys do not fit into the heap: they need more than their limit of ${mib} MiB. ` +
-      'The data is intact. Raise --max-old-space-size in NODE_OPTIONS, and the memory limit of ' +
-      'the container; see docs/explanation/space-and-memory.md',
+    `the keys do not fit into the heap: they need more than the ${mib} MiB allowed for keys. ` +
+      'The data is intact. Raise both --max-old-space-size in NODE_OPTIONS and the memory limit ' +
+      'of the container; see docs/explanation/space-and-memory.md',
   );
 }
 

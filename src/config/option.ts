@@ -92,9 +92,9 @@ export const backupLocation: Kind<string | null> = {
     if (!given.includes('://') || parseS3Url(given)) return given || null;
     // The error does not repeat the URL, because such a URL often contains a secret.
     throw new ConfigError(
-      `${name}: expected a path or s3://BUCKET/PREFIX/, found another URL; ` +
-        'give the address of the store in AWS_ENDPOINT_URL, ' +
-        'and the keys in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY',
+      `${name}: expected a path or s3://BUCKET/PREFIX/, found a different kind of URL; ` +
+        'put the address of the object store in AWS_ENDPOINT_URL, ' +
+        'and the credentials in AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY',
     );
   },
 };
@@ -147,7 +147,7 @@ export const voterCount: Kind<number> = {
  */
 export const zoneName = checked(
   'text',
-  'at most 253 letters, digits and . _ - : / such as eu-west-1a',
+  'a name such as eu-west-1a with at most 253 characters (letters, digits and any of "._-:/")',
   (given) => /^[\w.:/-]{0,253}$/.exec(given)?.[0],
 );
 

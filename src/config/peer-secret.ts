@@ -51,7 +51,7 @@ function parse(text: string, shown: string): Secrets {
   }
   if (third !== undefined) {
     throw new ConfigError(
-      `${shown} has ${secrets.length} secrets, expected one, ` +
+      `${shown} has ${secrets.length} secrets, but it must have one, ` +
         'or two while the secret is being rotated',
     );
   }
@@ -104,7 +104,7 @@ export function* peerSecretWarnings(port: PeerPort, names: OptionNames): Iterabl
   if (open !== null) {
     yield (
       `${names.listenPeerUrls} ${open.url}: anybody who reaches this port can act as a ` +
-      `member, and so read and change all data; ${open.remedy}`
+      `member, and can then read and change all data; ${open.remedy}`
     );
   }
   const path = port.peerSecretFile;

@@ -86,7 +86,7 @@ export function resolveSelfManagement(
   if (open !== null) {
     throw new ConfigError(
       `${names.join}: anybody who reaches ${open.url} could join the cluster, ` +
-        `and so read and change all data; ${open.remedy}`,
+        `and could then read and change all data; ${open.remedy}`,
     );
   }
   const { voters, allowBootstrap: allowsBootstrap, leaveOnStop: leavesOnStop } = values;

@@ -151,7 +151,7 @@ export function resolveConfig(
     advertiseClientUrls: values.advertiseClientUrls ?? advertise(values.listenClientUrls),
     maxRequestBytes: Math.min(values.maxRequestBytes, MOST_REQUEST_BYTES),
     bootstrap: isReplica
-      ? new ConfigError(`with ${names.join}, a member gets its ids when it joins`)
+      ? new ConfigError(`with ${names.join}, a member gets its IDs only when it joins a cluster`)
       : valueOrConfigError(() => resolveBootstrap(values, peerUrls, names)),
     selfManagement: isReplica ? resolveSelfManagement({ ...values, ...tls }, names) : null,
     hostWhitelist: values.hostWhitelist.length === 0 ? null : values.hostWhitelist,
@@ -179,14 +179,14 @@ function checkValues(values: OptionValues, names: OptionNames): void {
   const { name, heartbeatIntervalMs, electionTimeoutMs, logOutputs } = values;
   if (!/^[^\s,=/\\\0]+$/.test(name)) {
     throw new ConfigError(
-      `${names.name}: expected a name without spaces, commas, "=" and slashes, found "${name}"`,
+      `${names.name}: expected a name without spaces, commas, "=" or slashes, found "${name}"`,
     );
   }
   if (electionTimeoutMs < 5 * heartbeatIntervalMs) {
     throw new ConfigError(
       `${names.electionTimeoutMs} ${electionTimeoutMs} ms is too short for ` +
         `${names.heartbeatIntervalMs} ${heartbeatIntervalMs} ms; ` +
-        `it must be at least 5 times as long (${5 * heartbeatIntervalMs} ms)`,
+        `the timeout must be at least 5 times the interval (${5 * heartbeatIntervalMs} ms)`,
     );
   }
   if (values.enableLogRotation && logOutputs.every(isStream)) {

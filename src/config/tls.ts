@@ -156,7 +156,7 @@ function resolveRules(
   if (tlsMinVersion === 'TLS1.3' && cipherSuites.length > 0) {
     throw new ConfigError(
       `${names.cipherSuites} has no effect on TLS 1.3, ` +
-        `the only version that ${min} allows; remove it`,
+        `which is the only version that ${min} allows; remove ${names.cipherSuites}`,
     );
   }
   return {
@@ -176,15 +176,16 @@ export function* tlsWarnings(config: TlsOptions, names: OptionNames): Iterable<s
     const plain = config[listen].find(({ isSecure, socketPath }) => !isSecure && !socketPath);
     if (plain && (cert || isAuto || requiresClientCertificate)) {
       const hasSecret = port === PEER && (config.peerSecretFile ?? config.peerSecret);
-      const problem = hasSecret ? 'uses only the secret' : 'is not encrypted';
+      const problem = hasSecret ? 'is protected only by the peer secret' : 'is not encrypted';
       yield `${names[listen]} ${plain.url} ${problem}: TLS options have no effect on it`;
     }
     // As in etcd, a missing CA file causes a warning, not an error. The member then uses the
     // system's trust store, which is safe if that store contains only private authorities.
     if (cert && requiresClientCertificate && !ca) {
       yield (
-        `${names[port.auth]} without ${names[port.ca]} accepts the certificates of all public ` +
-        `authorities, which anybody can get; set ${names[port.ca]} to your own authority`
+        `${names[port.auth]} without ${names[port.ca]} accepts certificates from all public ` +
+        'authorities, and anybody can get such a certificate; ' +
+        `set ${names[port.ca]} to the certificate of your own authority`
       );
     }
   }
@@ -204,7 +205,7 @@ function* copyWarnings({ clientTls, peerTls }: TlsOptions): Iterable<string> {
       yield (
         `${file.option} ${file.path} is a copy made by systemd, ` +
         'so a renewal needs a restart; to avoid that, ' +
-        "let the member's user read the original and its directory"
+        "let the member's user read the original file and its directory"
       );
     }
   }

@@ -27,7 +27,7 @@ export const IGNORED: readonly (readonly [flags: string, reason: string])[] = [
   ['raft-read-timeout raft-write-timeout', 'members detect broken connections with pings'],
   [
     'downgrade-check-time next-cluster-version-compatible',
-    'raftkv does not have the cluster versions of etcd',
+    'raftkv has no equivalent of the cluster version in etcd',
   ],
   [
     'socket-options socket-reuse-address socket-reuse-port',
@@ -133,7 +133,7 @@ function reasonToIgnore(
 ): string | null {
   if (flag === RENAMED_FLAG) {
     throw new ConfigError(
-      `${place} was renamed: use allow-bootstrap, or RAFTKV_ALLOW_BOOTSTRAP as a variable`,
+      `${place} was renamed: use allow-bootstrap, or RAFTKV_ALLOW_BOOTSTRAP in the environment`,
     );
   }
   if (text === '0' && DEFAULT_FOR_ZERO.includes(flag)) return '0 selects the default';

@@ -33,7 +33,7 @@ export function parseUrl(option: string, text: string): HostPort {
 }
 
 function urlProblem(text: string): string {
-  if (/^unixs?:/i.test(text)) return '; the socket path is missing, as in unix:///run/raftkv.sock';
+  if (/^unixs?:/i.test(text)) return '; add the socket path, as in unix:///run/raftkv.sock';
   if (text === '') return '; remove the empty entry';
   if (!text.includes('://')) return '; add http:// in front';
   if (/^https?:\/\/(\[[^\]]*\]|[^/:]+)\/?$/.test(text)) return '; the port is missing';

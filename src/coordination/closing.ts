@@ -73,6 +73,6 @@ export class Closing {
     await this.#changed.waitUntil(() => this.#held.size === 0, clock, graceMs, clientClosed);
     if (this.#held.size === 0 || clientClosed.aborted) return;
     const fields = { holds: [...this.#held].map(({ name }) => name), closeGraceMs: graceMs };
-    this.logger.warn(fields, 'work is still running after closeGraceMs and loses its locks');
+    this.logger.warn(fields, 'work is still running after closeGraceMs and will lose its locks');
   }
 }

@@ -78,7 +78,7 @@ export const text: Codec<string> = {
     if (typeof value === 'string') return value;
     throw new TypeError(
       `expected a string, not ${describeType(value)}; ` +
-        'for other values use namespace(prefix, { codec }) with json() or bytes',
+        'to store other types, call namespace(prefix, { codec }) with the json() or bytes codec',
     );
   },
   decode: (stored) => toBuffer(stored).toString(),
@@ -163,7 +163,10 @@ function validate<T>(schema: StandardSchema<unknown, T>, value: unknown): T {
   if ('then' in result) {
     // Nobody awaits this promise, so keep its failure from becoming an unhandled rejection.
     result.catch(() => undefined);
-    throw new TypeError('the schema is asynchronous or has thrown an error; use a synchronous one');
+    throw new TypeError(
+      'the schema is asynchronous or has thrown an error; ' +
+        'use a synchronous schema that does not throw',
+    );
   }
   if (result.issues === undefined) return result.value;
   throw new TypeError(result.issues.map(describeIssue).join('; '), { cause: result.issues });

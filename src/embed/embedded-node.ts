@@ -70,7 +70,7 @@ const READY: Rules<ReadyOptions> = { timeoutMs: is.number, signal: is.signal };
 
 const USER = is.defined(
   rule(
-    'the name of a user (omit the option for all permissions)',
+    'the name of a user (omit the option to get all permissions)',
     (value) => typeof value === 'string' && value !== '',
   ),
 );
@@ -318,7 +318,7 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
       whyNoLeader === null
         ? `the member has applied only ${status.appliedIndex} of at least ` +
           `${status.commitIndex} committed entries`
-        : `no leader, ${whyNoLeader}`;
+        : `there is no leader; ${whyNoLeader}`;
     return new NodeError('NODE_NOT_READY', `not ready within ${timeoutMs} ms: ${why}`);
   }
 

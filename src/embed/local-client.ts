@@ -11,7 +11,7 @@ import { connectPrivately, hasEmbeddedMember, memberSocket } from './member-sock
 import { NO_CALL } from './protocol.js';
 import { pathsIn, temporaryDirectories } from './temporary-directory.js';
 
-const NOT_RUNNING = 'no application of this user runs a member there';
+const NOT_RUNNING = 'the current user is not running an embedded member in that directory';
 const SILENT = 'the process that runs the member does not answer; it may be suspended';
 const NOT_JOINED =
   'the replica is not a member yet; if its log says "waiting to join a cluster", ' +
@@ -91,9 +91,9 @@ export async function findTemporaryMember(): Promise<string> {
   if (running.length === 1) return running[0] as string;
   throw new ConfigError(
     running.length === 0
-      ? `no member runs in ${parent}; ` +
-          'run this command with the user and TMPDIR of the application, ' +
-          'or add --data-dir if it has a dataDir'
-      : `several members run; select one with --data-dir: ${running.join(', ')}`,
+      ? `no member is running in ${parent}; ` +
+          'run this command as the same user and with the same TMPDIR as the application, ' +
+          'or add --data-dir if the application sets dataDir'
+      : `several members are running; select one with --data-dir: ${running.join(', ')}`,
   );
 }

@@ -138,7 +138,7 @@ function canHaveSocket(path: string): boolean {
 
 async function listenAt(path: string, onConnection: (socket: Socket) => void): Promise<Server> {
   if (!canHaveSocket(path)) {
-    throw new Error(`${path} is too long, or other users can enter its directory`);
+    throw new Error(`${path} is too long, or its directory is accessible to other users`);
   }
   const server = createServer(onConnection).listen({ path, exclusive: true });
   await once(server, 'listening');

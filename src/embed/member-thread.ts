@@ -115,7 +115,8 @@ function findProgram(): string {
     .find((path) => existsSync(path));
   if (found !== undefined) return found;
   throw new ConfigError(
-    `cannot find node_modules/raftkv/${PROGRAM} from ${here}: the member runs in a thread, ` +
-      'which a bundle does not contain; run `npm install raftkv` beside the bundle',
+    `cannot find node_modules/raftkv/${PROGRAM} from ${here}: ` +
+      'the member runs this file in a worker thread, and bundlers do not include the file; ' +
+      'run `npm install raftkv` beside the bundle',
   );
 }

@@ -148,14 +148,14 @@ export function nodeConfig(options: SharedNodeOptions): LoadedConfig {
   requireKnown(others);
   // Without `dataDir` the data is temporary, and a Raft log in `walDir` would outlive it.
   if (others.walDir !== undefined && others.dataDir === undefined) {
-    throw new ConfigError('walDir needs dataDir; set both, or neither');
+    throw new ConfigError('walDir needs dataDir; set dataDir too, or remove walDir');
   }
   if (cluster !== undefined) {
     const urls = { initialAdvertisePeerUrls: advertisePeerUrls, listenClientUrls: [] };
     return replicaConfig(cluster, { ...urls, ...others, name, initialCluster });
   }
   if (others.dataDir === undefined) {
-    throw new ConfigError('dataDir is required, unless the option cluster is set');
+    throw new ConfigError('dataDir is required, unless the "cluster" option is set');
   }
   const advertised = advertisePeerUrls ?? [initialCluster?.[name ?? ''] ?? LONE_PEER_URL];
   const isAlone = initialCluster === undefined || Object.keys(initialCluster).length === 1;
@@ -188,7 +188,9 @@ function replicaConfig(cluster: ClusterOptions, given: GivenByProgram): LoadedCo
   }
   const hasDiscoverFunction = typeof discover === 'function';
   if (!hasDiscoverFunction && !discover?.length) {
-    throw new ConfigError('cluster.discover: expected host:port, a list of these, or a function');
+    throw new ConfigError(
+      'cluster.discover: expected host:port, a list of such addresses, or a function',
+    );
   }
   const join = hasDiscoverFunction ? undefined : discover;
   const values = { ...given, join, voters, zone, allowBootstrap };

@@ -65,7 +65,8 @@ export function requireSameMember(
   if (version !== PROTOCOL_VERSION) {
     throw new ConfigError(
       `the member in ${own.dataDir} belongs to an incompatible release of raftkv; stop all ` +
-        'processes that use the directory, and use one release for all of them and their bundles',
+        'processes that use the directory, and make sure that they all use the same release, ' +
+        'including any bundled copies of raftkv',
     );
   }
   const here = new Map(flatten(own));
@@ -80,7 +81,8 @@ export function requireSameMember(
   if (differences.length === 0) return;
   throw new ConfigError(
     `the member in ${own.dataDir} already runs with other options: ${differences.join(', ')}; ` +
-      'use the same options, close all nodes of this directory first, or use another dataDir',
+      'either use the same options, or first close all nodes that use this directory, ' +
+      'or use another dataDir',
   );
 }
 

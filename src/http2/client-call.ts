@@ -126,7 +126,7 @@ export class ClientCall implements SendingCall {
     } else {
       this.end({
         code: Status.INTERNAL,
-        message: 'the reply is compressed, which was not requested',
+        message: 'the reply is compressed, although the client did not request compression',
       });
     }
   }

@@ -111,7 +111,7 @@ export class RequestHead implements Head {
     } else if (CONNECTION_FIELDS.has(name)) {
       this.malformed = `connection-specific header ${name}`;
     } else if (name === 'te' && value !== 'trailers') {
-      this.malformed = 'the value of header te is not "trailers"';
+      this.malformed = 'the value of the "te" header is not "trailers"';
     } else if (name === 'content-type') {
       this.isGrpc = GRPC_TYPE.test(value);
     } else if (name === 'grpc-encoding') {

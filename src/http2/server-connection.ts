@@ -653,7 +653,11 @@ function onTrailers(call: Call, head: RequestHead | null, isLast: boolean): void
     throw new StreamError(call.id, ErrorCode.STREAM_CLOSED, 'HEADERS after the end');
   }
   if (!isLast) {
-    throw new StreamError(call.id, ErrorCode.PROTOCOL_ERROR, 'HEADERS in the middle of a call');
+    throw new StreamError(
+      call.id,
+      ErrorCode.PROTOCOL_ERROR,
+      'received HEADERS in the middle of a call',
+    );
   }
   if (!head) throw new StreamError(call.id, ErrorCode.ENHANCE_YOUR_CALM, 'too many trailers');
   const problem = head.trailerProblem;

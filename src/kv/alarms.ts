@@ -142,7 +142,7 @@ export class AlarmTable {
     if (refusedDuring.includes('corrupt') && this.has(AlarmType.corrupt)) {
       throw new KvError(
         'KV_CORRUPT',
-        'the data of the members differs; writes are rejected until the alarm CORRUPT is disarmed',
+        'the members have different data; writes are rejected until the alarm CORRUPT is disarmed',
       );
     }
     if (refusedDuring.includes('noSpace') && this.has(AlarmType.noSpace)) throw noSpace();

@@ -41,13 +41,13 @@ export function checkPut(request: PutRequest): void {
   if (request.ignoreValue && request.value.length > 0) {
     throw new KvError(
       'KV_VALUE_PROVIDED',
-      'the request contains a value, but ignore_value keeps the existing one',
+      'the request contains a value, but ignore_value is set, which keeps the existing value',
     );
   }
   if (request.ignoreLease && request.lease !== 0n) {
     throw new KvError(
       'KV_LEASE_PROVIDED',
-      'the request contains a lease, but ignore_lease keeps the existing one',
+      'the request contains a lease, but ignore_lease is set, which keeps the existing lease',
     );
   }
 }
@@ -244,6 +244,6 @@ class BranchChanges {
 function duplicateKey(): KvError {
   return new KvError(
     'KV_DUPLICATE_KEY',
-    'one branch of the transaction puts a key twice, or puts and deletes it',
+    'one branch of the transaction puts the same key twice, or both puts and deletes the same key',
   );
 }

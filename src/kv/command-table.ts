@@ -193,6 +193,7 @@ export function capabilityRefusal(kind: CommandKind, commandVersion: number): Kv
   const needed = COMMANDS[kind].version;
   if (needed <= commandVersion) return null;
   return notCapable(
-    `command ${kind} needs command version ${needed}, the cluster has version ${commandVersion}`,
+    `command ${kind} needs command version ${needed}, ` +
+      `but the cluster has version ${commandVersion}`,
   );
 }

@@ -246,7 +246,7 @@ export function encodeAuthCommand(operation: AuthOperation, request: Uint8Array)
 export function decodeAuthCommand(bytes: Buffer) {
   const operation = bytes[0] ?? 0;
   if (!OPERATIONS.has(operation)) {
-    throw notCapable(`operation ${operation} on users and roles is unknown`);
+    throw notCapable(`auth operation ${operation} is unknown`);
   }
   return { operation: operation as AuthOperation, request: bytes.subarray(1) };
 }

@@ -73,7 +73,7 @@ export function futureRevision(revision: number, current: number): KvError {
 export function keyNotFound(): KvError {
   return new KvError(
     'KV_KEY_NOT_FOUND',
-    'the key does not exist, so ignore_value and ignore_lease have nothing to keep',
+    'the key does not exist, but ignore_value and ignore_lease require an existing key',
   );
 }
 

@@ -108,7 +108,7 @@ export class RestoreTable {
   #begin({ id, sizeBytes, backupTimelineId }: RestoreRequest, grantIndex: number): void {
     if (this.upload !== undefined) {
       throw restoreRefused(
-        'another restore is in progress; `raftkv snapshot cancel-restore` ends it',
+        'another restore is in progress; to cancel it, run `raftkv snapshot cancel-restore`',
       );
     }
     if (id <= 0n) throw restoreRefused('its id must be positive');
@@ -121,7 +121,7 @@ export class RestoreTable {
     const end = offset + data.length;
     if (end <= upload.receivedBytes) return;
     if (offset !== upload.receivedBytes || offset % BLOCK_BYTES !== 0 || end > upload.sizeBytes) {
-      const expected = `expected bytes from ${upload.receivedBytes} on`;
+      const expected = `expected bytes starting at offset ${upload.receivedBytes}`;
       throw restoreRefused(`received bytes ${offset} to ${end}, but ${expected}`);
     }
     for (let at = 0; at < data.length; at += BLOCK_BYTES) {

@@ -410,7 +410,7 @@ export class KvStateMachine {
   async flush(): Promise<void> {
     this.#throwIfFailed();
     if (this.isApplying) {
-      throw new Error('a command is being applied, its changes must not be written yet');
+      throw new Error('a command is being applied, so its changes must not be written yet');
     }
     const state = this.#currentState();
     const batch = this.#mvcc.records.takeBatch();

@@ -159,7 +159,8 @@ export function raisedRevision(known: number, nowMs: number, logger: Logger): nu
   if (revision > known) return revision;
   logger.warn(
     { revision: known, nowMs },
-    'the system clock is too far behind to derive a new revision above the known one; ' +
+    'the system clock is too far behind: the revision derived from it does not exceed ' +
+      'the highest known revision; ' +
       'raising the revision by a fixed amount instead, so fencing tokens may repeat',
   );
   return known + FALLBACK_RAISE;

@@ -80,7 +80,10 @@ function problemWithOptions(
   for (const name in options) {
     const own = Object.hasOwn(rules, name) ? rules[name] : undefined;
     if (own === undefined) {
-      return `${name} is not an option of ${owner}; it has ${Object.keys(rules).join(', ')}`;
+      return (
+        `${name} is not an option of ${owner}; ` +
+        `the valid options are ${Object.keys(rules).join(', ')}`
+      );
     }
     const value = (options as Record<string, unknown>)[name];
     if (value === undefined ? own.rejectsUndefined === true : !own.accepts(value)) {

@@ -7,7 +7,7 @@ export function voterCountProblem(voters: number): string | null {
   if (voters >= 1 && voters <= MAX_VOTERS && voters % 2 === 1) return null;
   const expected = `expected an odd number from 1 to ${MAX_VOTERS}, found ${voters}`;
   if (voters < 2 || voters > MAX_VOTERS) return expected;
-  return `${expected}: ${voters} voters survive no more failures than ${voters - 1}`;
+  return `${expected}: ${voters} voters survive no more failures than ${voters - 1} would`;
 }
 
 /**

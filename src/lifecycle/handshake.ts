@@ -22,7 +22,8 @@ const FORGOTTEN = 'the leader has lost the entry that added the member that call
 
 const OTHER_TIMELINE =
   'timeline mismatch: the cluster was bootstrapped or restored again, and only one of the two ' +
-  'members has its new data; see docs/how-to/runbooks.md, "Members of another timeline"';
+  'members has the data of the new cluster; ' +
+  'see docs/how-to/runbooks.md, "Members of another timeline"';
 
 export interface HandshakeParts {
   readonly memberId: bigint;

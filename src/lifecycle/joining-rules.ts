@@ -68,7 +68,7 @@ function join(memberId: bigint, members: readonly MemberAnswer[]): JoiningDecisi
   if (!members.some(({ cluster }) => isEstablished(cluster))) {
     const urls = first.cluster.members.map(primaryUrl).sort().join(', ');
     const id = formatId(first.cluster.clusterId);
-    return wait(`cluster ${id} is being bootstrapped by ${urls}; see the log there`);
+    return wait(`cluster ${id} is being bootstrapped by ${urls}; see their logs`);
   }
   const led = members.filter(hasLeader);
   if (led.length === 0) return wait(whyLeaderless(first, members));
@@ -142,7 +142,7 @@ function obstacleToBootstrap(
       `this replica has seen cluster ${seenCluster}, and none of its members answers now; ` +
       'start them. If that cluster is permanently lost, restart one replica with ' +
       `--lost-cluster ${seenCluster} (in startNode, lostCluster: '${seenCluster}') ` +
-      'to allow a new one, which has no keys or users unless it restores a backup'
+      'to allow a new cluster. The new cluster has no keys or users unless it restores a backup'
     );
   }
   if (gaps.length > 0) {

@@ -321,7 +321,7 @@ export class Lifecycle<Served> {
   async #empty(reason: MemberError, isKept: boolean): Promise<State> {
     const { logger, folders, wallClock } = this.ports;
     const fields = { code: reason.code, reason: reason.message };
-    logger.warn(fields, 'this member cannot continue, joining again as a new one');
+    logger.warn(fields, 'this member cannot continue; rejoining the cluster as a new member');
     await (isKept ? setDataAside(folders, wallClock()) : folders.discard());
     return { name: 'opening', repair: null };
   }

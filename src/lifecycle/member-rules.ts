@@ -122,7 +122,7 @@ function whyReplaced(state: MemberState, repairs: MemberAnswer[], peers: MemberA
   if (!isReplaced) return null;
   return new MemberError(
     'MEMBER_REPLACED',
-    'the cluster was repaired without this member, which can return only as a new one with an ' +
+    'the cluster was repaired without this member. It can rejoin only as a new member with an ' +
       'empty data directory; see docs/how-to/runbooks.md, "When the majority is lost"',
   );
 }
@@ -178,7 +178,8 @@ function whyLeftOver(
   return new MemberError(
     'MEMBER_REPLACED',
     `the temporary files of this replica belong to cluster ${formatId(own.cluster.clusterId)}, ` +
-      `which has no leader, and ${newer.url} runs in cluster ${formatId(newer.cluster.clusterId)}`,
+      `which has no leader, while ${newer.url} runs in the newer cluster ` +
+      formatId(newer.cluster.clusterId),
   );
 }
 

@@ -67,7 +67,7 @@ export async function repairIfDue(
   }
   const { forced } = marker;
   if (forced?.stage === 'done' && trigger === 'flag') {
-    const text = '--force-new-cluster was already executed at an earlier start and has no effect';
+    const text = '--force-new-cluster was already used at an earlier start and has no effect';
     logger.warn({ clusterId: formatPaddedId(marker.clusterId) }, `${text}; remove it`);
   } else if (trigger !== null || forced?.stage === 'begun') {
     await repair(marker, trigger, parts);
@@ -117,7 +117,7 @@ async function repair(
       const isAnswering = (voter: bigint) =>
         voter === memberId || peers.some(({ id }) => id === voter);
       if (peers.length > 0 && hasQuorum(configuration, isAnswering)) {
-        throw cannotRepair('a majority of the voters answers; remove --force-new-cluster');
+        throw cannotRepair('a majority of the voters is reachable; remove --force-new-cluster');
       }
     }
     // Record the repair only after the checks above, so that the member can return to its cluster

@@ -36,7 +36,7 @@ import {
 const LEADERLESS_TIMEOUTS = 5;
 
 const HOW_TO_JOIN =
-  'to join it, add this member with `raftkv member add` and start it with ' +
+  'to join that cluster, add this member with `raftkv member add` and start it with ' +
   '--initial-cluster-state existing';
 
 /**
@@ -116,8 +116,8 @@ function findClusterOfAdded(
   const ownId = formatPaddedId(state.own.cluster.clusterId);
   return new MemberError(
     'MEMBER_CANNOT_JOIN',
-    `--initial-cluster has more members than cluster ${ownId} of this data ` +
-      'directory, and the extra members have bootstrapped a second cluster ' +
+    `this data directory belongs to cluster ${ownId}, but --initial-cluster lists more members ` +
+      'than that cluster has, and the extra members have bootstrapped a second cluster ' +
       `at ${second.url}. Stop them, empty their data directories, start this member, ` +
       'and add them with `raftkv member add`',
   );
@@ -142,7 +142,7 @@ function findWrongDirectory(
     `data directory ${dataPath} belongs to member ${formatPaddedId(own.id)} of cluster ` +
       `${formatPaddedId(clusterId)}, but the other members' ` +
       `addresses, such as ${other.url}, belong to cluster ${otherId}; ` +
-      `start this member with its data directory of cluster ${otherId}, ` +
+      `start this member with the data directory that it used in cluster ${otherId}, ` +
       'or add a new member with `raftkv member add` and start it with an empty data directory',
   );
 }
@@ -242,8 +242,8 @@ function findOtherCluster(answers: readonly MemberAnswer[], clusterId: bigint) {
   if (other === undefined || isRunning(answers, clusterId)) return null;
   return new MemberError(
     'MEMBER_CANNOT_JOIN',
-    'members in --initial-cluster already run in cluster ' +
-      `${formatPaddedId(other.cluster.clusterId)}, such as ${other.url}, ` +
+    `members in --initial-cluster, such as ${other.url}, already run in cluster ` +
+      `${formatPaddedId(other.cluster.clusterId)}, ` +
       `and this member would bootstrap a second one; ${HOW_TO_JOIN} and an empty data directory. ` +
       'If that cluster is obsolete, stop its members',
   );
@@ -274,8 +274,8 @@ function lacksMajority(voters: Bootstrap['members'], others: readonly MemberAnsw
 function joinExisting({ answers, gaps }: Survey, initial: Bootstrap): JoiningDecision {
   if (initial.members.length === 1) {
     throw new ConfigError(
-      '--initial-cluster-state is existing, but --initial-cluster has no other member; ' +
-        'use the value that `member add` has printed',
+      '--initial-cluster-state is "existing", but --initial-cluster has no other member; ' +
+        'use the --initial-cluster value that `raftkv member add` printed',
     );
   }
   const members = answers.filter(hasCluster);
@@ -292,7 +292,8 @@ function joinExisting({ answers, gaps }: Survey, initial: Bootstrap): JoiningDec
     const reason =
       members.map((answer) => describeMismatch(answer, initial)).find(Boolean) ??
       'cannot fetch cluster info from peer urls: could not retrieve cluster information from the ' +
-        `given URLs (${gaps.join('; ') || 'no member has data'}); check that their members run, ` +
+        `given URLs (${gaps.join('; ') || 'no member has data'}); ` +
+        'check that the members at these URLs are running, ' +
         'and that this member has the same --peer-secret-file or TLS options';
     return { ...wait(reason), isLimited: true };
   }
@@ -311,7 +312,7 @@ function describeMismatch(answer: MemberAnswer, { members: listed }: Bootstrap):
   const named = members.map((one) => ({ ...one, name: one.name || formatId(one.id) }));
   const mismatch =
     `--initial-cluster does not match the cluster at ${answer.url}, ` +
-    `which is ${initialClusterText(named)}`;
+    `whose members are ${initialClusterText(named)}`;
   if (members.length !== listed.length) return `${mismatch}: member count is unequal`;
   const unlisted = members
     .toSorted((a, b) => (primaryUrl(a) < primaryUrl(b) ? -1 : 1))

@@ -28,7 +28,7 @@ export class SurveyReport {
       log.error(
         'outdated repair',
         { url: outdatedRepair.url, remedy },
-        'ignoring a repair by a member that had missed changes of users and roles',
+        'ignoring a repair by a member that had missed changes to users and roles',
       );
     }
     if (otherLeader) {
@@ -66,7 +66,7 @@ export class SurveyReport {
       log.warn(
         'undiscovered',
         fields,
-        'some members cannot be found through --join; add their addresses to it',
+        'some members cannot be found through --join; add their addresses to --join',
       );
     }
     if (!member.isLeader) return;

@@ -15,8 +15,8 @@ export function requireUpToDate(used: number, understood = COMMAND_VERSION): voi
   throw new MemberError(
     'MEMBER_OUTDATED',
     `the cluster uses commands of version ${used}, ` +
-      `this build understands them up to version ${understood}: ` +
-      'start this member with the version of the other members. Its data are intact',
+      `but this build understands them only up to version ${understood}: ` +
+      'start this member with the same raftkv version as the other members. Its data are intact',
   );
 }
 
@@ -32,10 +32,10 @@ export function requireSupported(used: number, understood?: number): void {
   if (used >= FIRST_COMMAND_VERSION) return;
   throw new MemberError(
     'MEMBER_CLUSTER_OUTDATED',
-    `the cluster uses commands of version ${used}, this build needs at least version ` +
+    `the cluster uses commands of version ${used}, but this build needs at least version ` +
       `${FIRST_COMMAND_VERSION}: start this member with raftkv 0.2.0, and start or remove the ` +
-      'members that have never run. Upgrade to 0.3.0 when raftkv_command_version in its ' +
-      `/metrics is ${FIRST_COMMAND_VERSION}. Its data are intact`,
+      'members that have never run. Upgrade to 0.3.0 when the metric raftkv_command_version ' +
+      `of this member is ${FIRST_COMMAND_VERSION}. The data of this member are intact`,
   );
 }
 

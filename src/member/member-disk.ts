@@ -68,7 +68,7 @@ export async function openMemberDisk(
       `data directory ${disk.path} belongs to member ` +
         `${formatPaddedId(marker.memberId)} of cluster ` +
         `${formatPaddedId(marker.clusterId)}, ` +
-        `expected member ${formatPaddedId(memberId)} of cluster ${formatPaddedId(clusterId)}`,
+        `not to member ${formatPaddedId(memberId)} of cluster ${formatPaddedId(clusterId)}`,
     );
   }
   const raftStore = await RaftStoreOnDisk.open(disk, logger, options.tuning?.minFreedLogBytes);
@@ -133,7 +133,7 @@ const unavailable = () =>
 function backupExpired(reason: string): MemberError {
   return new MemberError(
     'MEMBER_BACKUP_EXPIRED',
-    `the backup was ended because ${reason}; start it again`,
+    `the backup was aborted because ${reason}; start the backup again`,
   );
 }
 
@@ -210,7 +210,7 @@ export class KeySpace {
     if (found === null) return;
     this.logger.warn(
       { found },
-      'the key space was found damaged, copying its records to a new database',
+      'found damage in the key space; copying its records to a new database',
     );
     try {
       await this.#copyRecords();
@@ -228,8 +228,8 @@ export class KeySpace {
     const [sizeBytes, freeBytes] = [await this.sizeBytes(), await this.disk.freeBytes()];
     if (freeBytes < sizeBytes) {
       throw new Error(
-        `a copy of the damaged key space needs ${sizeBytes} bytes, but ${freeBytes} are free: ` +
-          'free disk space and start the member again',
+        `a copy of the damaged key space needs ${sizeBytes} bytes, ` +
+          `but only ${freeBytes} are free; free up disk space and start the member again`,
       );
     }
     const store = await KvStoreOnDisk.open(this.disk, this.#database, { create: false });
@@ -256,7 +256,7 @@ export class KeySpace {
       const found = await this.#recordedDamage();
       if (found !== null) {
         const location = this.disk.describeLocation(this.#database);
-        throw new DamageError(location, 'damage was found before this start', found);
+        throw new DamageError(location, 'damage was found in an earlier run', found);
       }
       const kv = await this.#load();
       const lacksMembers = kv.members().length === 0 && marker.configuration.voters.length > 0;
@@ -455,9 +455,9 @@ export class KeySpace {
         this.logger.error({ err }, 'failed to record the damage in the data directory'),
       );
     const text =
-      'the key space is damaged; start the member again. At the start, it repairs the key space ' +
-      'if all records are intact, and otherwise gets a copy from the leader. ' +
-      'A single-member cluster needs a backup in that case: ' +
+      'the key space is damaged; start the member again. If all records are intact, the member ' +
+      'repairs the key space on startup. Otherwise it gets a copy from the leader, ' +
+      'or, in a single-member cluster, you must restore a backup; ' +
       'see docs/how-to/runbooks.md, "Damaged data"';
     const error = new MemberError('MEMBER_DATA_DAMAGED', text, { cause });
     this.onDamage(error);

@@ -140,15 +140,15 @@ export class Repair {
     // `survivors` and needs a separate check.
     if (this.removalKnownBy !== undefined) {
       const peer = this.#formatName(this.removalKnownBy);
-      const advice = `repair the cluster there, or stop ${peer}`;
+      const advice = `run the repair on ${peer}, or stop ${peer}`;
       return { refusal: `${peer} knows that ${name} was removed; ${advice}` };
     }
     if (rival !== undefined) {
-      const advice = 'if that repair fails, try again at one member only';
-      return { refusal: `a repair has also begun at ${this.#formatName(rival)}; ${advice}` };
+      const advice = 'if that repair fails, try again on only one member';
+      return { refusal: `a repair has also begun on ${this.#formatName(rival)}; ${advice}` };
     }
     if (hasQuorum(configuration, (voter) => voter === memberId || survivors.has(voter))) {
-      return { refusal: 'a majority of the voters answers, and can elect a leader' };
+      return { refusal: 'a majority of the voters is reachable and can elect a leader' };
     }
     // Find the member whose log would win an election. That log has all committed entries that the
     // other logs have (§5.4.1).
@@ -160,7 +160,9 @@ export class Repair {
     if (best.id === memberId) return { refusal: '' };
     const better = this.#formatName(best.id);
     return {
-      refusal: `${better} has later data than ${name}; repair the cluster there, or stop ${better}`,
+      refusal:
+        `${better} has more recent data than ${name}; ` +
+        `run the repair on ${better}, or stop ${better}`,
       betterEndpoints: kv().member(best.id)?.clientURLs ?? [],
     };
   }

@@ -158,7 +158,7 @@ function versionMetrics({ memberId, kv }: Member): Metrics {
       node: process.version,
     }),
     raftkv_command_version: gauge(
-      'The version of the commands that all members understand.',
+      'The version of the Raft log command format that all members support.',
       kv().commandVersion,
     ),
   };
@@ -192,8 +192,8 @@ function consensusMetrics({ status, consensus, meters }: Member): Metrics {
     ),
     raftkv_raft_term: gauge('The current Raft term.', term),
     raftkv_failure_tolerance: gauge(
-      'How many more voters may fail before writes stop. It is negative if writes have stopped. ' +
-        'Only the leader reports it.',
+      'How many more voter failures the cluster can tolerate. Negative if writes have stopped. ' +
+        'Only the leader reports this metric.',
       currentHealth(consensus)?.tolerance ?? null,
     ),
     raftkv_automatic_member_changes_total: counter(
@@ -208,7 +208,7 @@ function consensusMetrics({ status, consensus, meters }: Member): Metrics {
       ]),
     ),
     raftkv_follower_healthy: gauge(
-      'Whether a follower stores entries in time. Only the leader reports it.',
+      'Whether a follower stores log entries fast enough. Only the leader reports this metric.',
       followers.map(([id]) => [{ To: formatId(id) }, consensus.memberHealth(id).isHealthy]),
     ),
   };
@@ -219,7 +219,7 @@ function requestMetrics({ admission, meters }: Member): Metrics {
   const { shedCaller } = admission;
   return {
     etcd_server_proposals_pending: gauge(
-      'Writes not committed or applied yet.',
+      'Writes that are waiting to be committed or applied.',
       proposals.pendingCount,
     ),
     etcd_server_proposals_failed_total: counter(
@@ -253,7 +253,7 @@ function requestMetrics({ admission, meters }: Member): Metrics {
       byOutcome(requests, (type) => ({ type })),
     ),
     etcd_server_apply_duration_seconds: histogram(
-      'Time to apply a committed command and to notify its watches.',
+      'Time to apply a committed command and to notify the affected watches.',
       byOutcome(applies.durations, (op) => ({ op, version: 'v3' })),
     ),
   };
@@ -276,7 +276,7 @@ function keySpaceMetrics({ kv, meters, maintenance }: Member): Metrics {
   return {
     etcd_mvcc_put_total: counter('Puts applied by this member.', counts.puts),
     etcd_mvcc_delete_total: counter('Deletions applied by this member.', counts.deletes),
-    etcd_mvcc_range_total: counter('Ranges executed by this member.', counts.ranges),
+    etcd_mvcc_range_total: counter('Range requests executed by this member.', counts.ranges),
     etcd_mvcc_txn_total: counter('Transactions executed by this member.', counts.txns),
     etcd_debugging_mvcc_total_put_size_in_bytes: gauge(
       'Total size of the keys and values of all puts.',
@@ -293,7 +293,7 @@ function keySpaceMetrics({ kv, meters, maintenance }: Member): Metrics {
       counts.compacted,
     ),
     etcd_debugging_mvcc_db_compaction_total_duration_milliseconds: histogram(
-      'Duration of removing compacted revisions.',
+      'Time taken to remove compacted revisions.',
       compactions.total,
     ),
     etcd_debugging_mvcc_db_compaction_pause_duration_milliseconds: histogram(
@@ -320,7 +320,7 @@ function keySpaceMetrics({ kv, meters, maintenance }: Member): Metrics {
       'Leases that expired while this member was the leader.',
       meters.leases.expired,
     ),
-    raftkv_key_memory_bytes: gauge('Memory that keys and leases need.', usedBytes),
+    raftkv_key_memory_bytes: gauge('Memory used by keys and leases.', usedBytes),
     raftkv_key_memory_limit_bytes: gauge(
       'The memory limit for keys and leases.',
       ifFinite(maxBytes),
@@ -360,7 +360,7 @@ function diskMetrics(
     ),
     raftkv_disk_low: gauge('Whether the disk has too little free space.', disk.isLow),
     raftkv_data_damaged: gauge(
-      'Whether the member waits for a snapshot to replace damaged data.',
+      'Whether the member is waiting for a snapshot to replace damaged data.',
       isDamaged,
     ),
   };
@@ -386,7 +386,7 @@ function findingMetrics({ reporter, maintenance }: Member): Metrics {
       severities.has('SECOND_CLUSTER'),
     ),
     raftkv_automatic_restore_timestamp_seconds: gauge(
-      'The time of the automatic restore while the alarm RESTORED is active, and otherwise 0.',
+      'The time of the automatic restore, or 0 if the RESTORED alarm is not active.',
       (maintenance.automaticRestore?.timeMs ?? 0) / 1000,
     ),
   };
@@ -418,11 +418,11 @@ function peerMetrics({ memberId, members }: Member, peers: PeerMeters): Metrics 
       each('From', 'receivedBytes'),
     ),
     etcd_network_peer_sent_failures_total: counter(
-      'Messages to peers that were not answered.',
+      'Messages that were sent to peers and got no response.',
       each('To', 'sentFailures'),
     ),
     etcd_network_peer_received_failures_total: counter(
-      'Messages from peers that were rejected.',
+      'Messages that were received from peers and rejected.',
       each('From', 'receivedFailures'),
     ),
     etcd_network_peer_round_trip_time_seconds: histogram(
@@ -491,7 +491,7 @@ function clientMetrics({
   );
   const { open, refused, limit } = connections;
   return {
-    etcd_server_client_requests_total: counter('Calls by API version of the client.', requests),
+    etcd_server_client_requests_total: counter('Calls, by client API version.', requests),
     etcd_server_health_success: counter('Successful requests for /health.', health.successes),
     etcd_server_health_failures: counter('Failed requests for /health.', health.failures),
     raftkv_failed_logins_total: counter(
@@ -507,7 +507,7 @@ function clientMetrics({
     raftkv_client_memory_bytes: gauge('Memory that is held for clients.', budget.bytes),
     raftkv_client_memory_limit_bytes: gauge('The memory budget for clients.', budget.limitBytes),
     raftkv_client_evictions_total: counter(
-      'Times that a client was evicted to stay within the memory budget.',
+      'Clients that were evicted to keep memory use within the budget.',
       budget.evictions,
     ),
   };
@@ -516,7 +516,7 @@ function clientMetrics({
 function certificateMetrics(certificates: readonly Certificate[]): Metrics {
   return {
     raftkv_certificate_expiry_timestamp_seconds: gauge(
-      'When each certificate of this member, and of each authority that it trusts, expires.',
+      'The expiry time of each certificate of this member and of each trusted CA certificate.',
       certificates.map(({ file, subject, serial, expiresAt }) => [
         { file, serial, subject },
         expiresAt / 1000,

@@ -32,7 +32,8 @@ const REASONS: Readonly<Record<string, string>> = {
     'the port is in use (EADDRINUSE); stop the process that holds it or choose another port',
   EACCES: 'not permitted (EACCES); choose a port above 1023',
   EADDRNOTAVAIL:
-    'this machine has no such address (EADDRNOTAVAIL); choose one of its own, or 0.0.0.0 for all',
+    'this machine has no such address (EADDRNOTAVAIL); choose one of its IP addresses, ' +
+    'or 0.0.0.0 to listen on all of them',
   ENOTFOUND: 'the host name cannot be resolved (ENOTFOUND); choose an IP address of this machine',
   EAI_AGAIN: 'the host name cannot be resolved (EAI_AGAIN); choose an IP address of this machine',
 };

@@ -24,23 +24,23 @@ export function detectProtocol(start: Buffer): 'TLS' | 'HTTP/1.1' | 'HTTP/2' | n
 
 /** The error text for a peer that answers in HTTP/1.1, or whose TLS server refuses HTTP/2. */
 export const ANSWERS_IN_HTTP1 =
-  'the peer answers in HTTP/1.1, but members speak HTTP/2: it is a proxy, etcd or another ' +
-  'program; a proxy between members must forward TCP';
+  'the peer answers in HTTP/1.1, but members speak HTTP/2, so the peer is a proxy, etcd or ' +
+  'another program; a proxy between members must forward TCP';
 
 /**
  * The error text for a peer that closes the connection at once. This happens when a TLS port
  * receives a plaintext connection, and when a member rejects the caller.
  */
 export const CLOSED_AT_ONCE =
-  'the peer closed the connection without an answer; see its log: ' +
-  'it may expect TLS (https://), another certificate, or a secret';
+  'the peer closed the connection without an answer; see its log. ' +
+  'The peer may expect TLS (https://), a different certificate, or a peer secret';
 
 const WRONG_ANSWERS = {
   'HTTP/1.1': ANSWERS_IN_HTTP1,
   TLS: 'the peer expects TLS; use https:// in its peer URL',
   'HTTP/2':
-    'the peer answers in HTTP/2 without using the secret: it is a proxy or another ' +
-    'program; a proxy between members must forward TCP',
+    'the peer answers in HTTP/2 without using the peer secret, so it must be a proxy or ' +
+    'another program; a proxy between members must forward TCP',
 };
 
 /**

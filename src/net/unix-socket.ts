@@ -8,7 +8,7 @@ export async function removeLeftOver(path: string, url: string): Promise<void> {
   const found = await stat(path).catch(() => null);
   if (found === null) return;
   if (!found.isSocket()) {
-    throw new ListenError(url, 'a file that is not a socket exists there; choose another path');
+    throw new ListenError(url, 'the path exists and is not a socket; choose another path');
   }
   const socket = connect({ path });
   try {

@@ -193,7 +193,7 @@ function decodeLists(content: Buffer, count: number, offset: number): MemberId[]
   return Array.from({ length: count }, (_, list) => {
     const end = at > content.length ? Infinity : at + 8 * content.readUInt16BE(2 * list);
     if (end > content.length) {
-      throw new CorruptRecordError(`record at byte ${offset} ends within its configuration`);
+      throw new CorruptRecordError(`record at byte ${offset} has a truncated configuration`);
     }
     const ids: MemberId[] = [];
     for (; at < end; at += 8) ids.push(content.readBigUInt64BE(at));

@@ -71,9 +71,10 @@ export class DivergedError extends RaftkvError {
   constructor(peer: bigint, commitIndex: number) {
     super(
       `the log of this member, committed through index ${commitIndex}, has diverged from the log ` +
-        `of member ${formatId(peer)} and its cluster. Their disks were probably rolled back to ` +
-        'snapshots, so this data directory may have the only copy of acknowledged writes. Keep ' +
-        'it, and decide which data to use: see docs/how-to/runbooks.md, "Logs that have diverged"',
+        `of member ${formatId(peer)} and its cluster. The disks of that cluster were probably ` +
+        'rolled back to snapshots, so this data directory may have the only copy of ' +
+        'acknowledged writes. Keep this directory, and decide which data to use: ' +
+        'see docs/how-to/runbooks.md, "Logs that have diverged"',
     );
   }
 }

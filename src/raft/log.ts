@@ -117,7 +117,8 @@ export class RaftLog {
     const entry = this.#entries[index - this.firstIndex];
     if (!entry) {
       throw new InvariantError(
-        `entry ${index} is not in the log, which holds ${this.firstIndex} to ${this.lastIndex}`,
+        `entry ${index} is not in the log, ` +
+          `which holds entries ${this.firstIndex} to ${this.lastIndex}`,
       );
     }
     return entry;
@@ -184,7 +185,8 @@ export class RaftLog {
   truncateFrom(index: LogIndex): void {
     if (index <= this.#marker.index) {
       throw new InvariantError(
-        `log cannot be cut at ${index}, because it begins after ${this.#marker.index}`,
+        `cannot truncate the log at index ${index}, ` +
+          `because the log begins after index ${this.#marker.index}`,
       );
     }
     this.#entries.length = index - this.firstIndex;
@@ -231,8 +233,8 @@ export class RaftLog {
   compact(marker: SnapshotMarker): void {
     if (this.termAt(marker.index) !== marker.term) {
       throw new InvariantError(
-        `log has term ${this.termAt(marker.index)} at ${marker.index}, ` +
-          `but the snapshot marker says ${marker.term}`,
+        `the log has term ${this.termAt(marker.index)} at index ${marker.index}, ` +
+          `but the snapshot marker has term ${marker.term}`,
       );
     }
     this.#entries.splice(0, marker.index - this.#marker.index);

@@ -88,7 +88,7 @@ export function dropRemovedPeers(raft: Raft): void {
  */
 export function stepDownIfRemoved(raft: Raft): boolean {
   if (raft.isVoter || raft.log.configurationIndex > raft.commitIndex) return false;
-  raft.ports.logger.info({ term: raft.currentTerm }, 'stepping down, this member has no vote');
+  raft.ports.logger.info({ term: raft.currentTerm }, 'stepping down, this member is not a voter');
   for (const peer of raft.progress.keys()) sendHeartbeatTo(raft, peer);
   const successor = bestSuccessor(raft);
   if (successor !== null) sendTimeoutNow(raft, successor);

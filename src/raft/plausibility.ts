@@ -50,7 +50,7 @@ function checkFirstNewEntry(log: RaftLog, { index, term }: LogEntry): void {
   const previousTerm = log.termAt(index - 1) ?? 0;
   if (term === 0 || term < previousTerm) {
     throw new MalformedMessageError(
-      `entry ${index} of term ${term} cannot follow one of term ${previousTerm}`,
+      `entry ${index} of term ${term} cannot follow an entry of term ${previousTerm}`,
     );
   }
 }

@@ -203,8 +203,8 @@ export class Raft {
     this.check(
       this.lastApplied >= this.log.marker.index && this.lastApplied <= this.log.lastIndex,
       () =>
-        `state machine has applied ${this.lastApplied}, ` +
-        `but the log holds ${this.log.firstIndex} to ${this.log.lastIndex}`,
+        `the state machine has applied entries through index ${this.lastApplied}, ` +
+        `but the log holds entries ${this.log.firstIndex} to ${this.log.lastIndex}`,
     );
   }
 
@@ -327,7 +327,7 @@ export class Raft {
   becomeLeader(): void {
     this.check(
       this.role === 'candidate',
-      () => `only a candidate can become leader, but this member is ${this.role}`,
+      () => `only a candidate can become leader, but this member is a ${this.role}`,
     );
     this.role = 'leader';
     this.leaderId = this.id;
@@ -487,8 +487,8 @@ export class Raft {
     this.check(
       index > this.commitIndex,
       () =>
-        `entry ${index} conflicts with the leader's, ` +
-        `but everything through ${this.commitIndex} is committed`,
+        `entry ${index} conflicts with the leader's log, ` +
+        `but all entries through index ${this.commitIndex} are committed`,
     );
     this.ports.logger.warn(
       { fromIndex: index, lastIndex: this.log.lastIndex },

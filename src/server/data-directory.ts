@@ -26,9 +26,9 @@ export async function identityAtStart(
   // think that all keys had been deleted.
   if (existsSync(join(config.dataDir, 'member', 'snap', 'db'))) {
     throw new ConfigError(
-      `data directory ${config.dataDir} contains data of etcd; ` +
+      `data directory ${config.dataDir} contains etcd's data; ` +
         'restore a backup to an empty directory with ' +
-        '`raftkv snapshot restore`, see docs/how-to/move-from-etcd.md',
+        '`raftkv snapshot restore`; see docs/how-to/move-from-etcd.md',
     );
   }
   return config.selfManagement === null ? requireBootstrap(config) : null;

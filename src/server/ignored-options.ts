@@ -49,6 +49,6 @@ export function logIgnoredOptions(config: ServerConfig, member: Member, logger: 
   if (ignored.length === 0) return;
   logger.info(
     { dataDir, ignored },
-    'ignoring bootstrap options, the member has already been started',
+    'ignoring bootstrap options, because the member is already initialized',
   );
 }

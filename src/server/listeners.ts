@@ -152,7 +152,7 @@ export function requireDescriptors(): void {
   const limit = descriptorLimit();
   if (limit >= MIN_DESCRIPTORS) return;
   throw new ConfigError(
-    `this process may open ${limit} files, and a member needs at least ${MIN_DESCRIPTORS}; ` +
+    `this process can open only ${limit} files, but a member needs at least ${MIN_DESCRIPTORS}; ` +
       'raise the limit with ulimit -n, or with LimitNOFILE= in systemd',
   );
 }

@@ -24,7 +24,7 @@ import type { Waiting } from './waiting.js';
 const ADDRESS_RETRY_MS = 1_000;
 const NO_ADDRESS =
   'the address of this machine is unknown until another replica is discovered; ' +
-  'to start sooner, set the peer URL to advertise';
+  'to start sooner, set the advertised peer URL explicitly';
 
 /** Finds the other processes of the cluster, and sends them requests that are not part of Raft. */
 export class PeerNetwork implements Network {

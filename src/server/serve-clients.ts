@@ -87,8 +87,8 @@ async function initialRoot({ rootPassword, config, logger }: Startup, member: Me
     new ConfigError(
       '--initial-root-password-file is set, but authentication is disabled. The option cannot ' +
         'enable it, because users or roles have already been changed in this cluster. ' +
-        'This member stops, so that it does not serve clients without authentication. To enable ' +
-        'authentication, start the members without the option where no client can reach them, ' +
+        'This member is stopping to avoid serving clients without authentication. To enable ' +
+        'authentication, block client access, start the members without the option, ' +
         'add the user root if it is missing, and run `raftkv auth enable`; ' +
         'see docs/how-to/users.md, "From the first start"',
     ),

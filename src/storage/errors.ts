@@ -51,8 +51,8 @@ export class IncompleteRestoreError extends RaftkvError {
 
   constructor(dataDir: string) {
     super(
-      `the restore of a backup to ${dataDir} is incomplete; unless it is still running, ` +
-        `run \`raftkv snapshot restore\` again`,
+      `the restore of a backup to ${dataDir} is incomplete; ` +
+        'if the restore is no longer running, run `raftkv snapshot restore` again',
     );
   }
 }

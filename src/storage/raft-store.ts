@@ -192,8 +192,8 @@ export class RaftStoreOnDisk implements RaftStore {
       assertOnlyLastWrite(end, checkpoint.serial);
       logger.warn(
         { path: end.path, offset: end.offset, sizeBytes: end.sizeBytes },
-        'discarding the unreadable end of the log. After a crash during a write, this loses ' +
-          'nothing that was acknowledged. Check the disk, because damage can have the same effect',
+        'discarding the unreadable end of the log. If the cause was a crash during a write, no ' +
+          'acknowledged data is lost. Check the disk, because disk damage can also be the cause',
       );
     }
     const database = await disk.open(name, { create: false });
@@ -202,7 +202,8 @@ export class RaftStoreOnDisk implements RaftStore {
       if (state.writes < checkpoint.writes) {
         throw new DamageError(
           path,
-          `it ends with write ${state.writes}, expected at least ${checkpoint.writes}`,
+          `the last write in the log is number ${state.writes}, ` +
+            `expected at least ${checkpoint.writes}`,
         );
       }
       const { members } = KnownMembers.decode(
@@ -360,7 +361,7 @@ export class RaftStoreOnDisk implements RaftStore {
     );
     assert(
       first.index <= this.#lastIndex + 1,
-      `entry ${first.index} leaves a gap after ${this.#lastIndex}`,
+      `entry ${first.index} leaves a gap after entry ${this.#lastIndex}`,
     );
     assert.equal(
       last.index,
@@ -369,7 +370,7 @@ export class RaftStoreOnDisk implements RaftStore {
     );
     assert(
       last.term <= currentTerm,
-      `entry ${last.index} has term ${last.term}, beyond the current term`,
+      `entry ${last.index} has term ${last.term}, which is higher than the current term`,
     );
     this.#lastIndex = last.index;
   }
@@ -382,7 +383,7 @@ export class RaftStoreOnDisk implements RaftStore {
     );
     assert(
       marker.index <= this.#lastIndex,
-      `the log ends with ${this.#lastIndex}, before the marker ${marker.index}`,
+      `the log ends with entry ${this.#lastIndex}, before the snapshot marker at ${marker.index}`,
     );
     this.#state = { ...this.#state, ...toStateFields(marker) };
   }
@@ -540,7 +541,10 @@ function assertOnlyLastWrite({ path, offset, before, after }: UnreadableEnd, ser
   const found =
     `the write at byte ${offset} is damaged, ` +
     `and at least ${last - firstUnreadable} more follow it`;
-  throw new DamageError(path, `${found}, so acknowledged writes would be lost`);
+  throw new DamageError(
+    path,
+    `${found}, so acknowledged writes would be lost if the member started with this log`,
+  );
 }
 
 /** Null when the record is damaged. */

@@ -383,6 +383,6 @@ export class TestCluster implements AsyncDisposable {
     if (Number.isInteger(position) && position >= 0 && position < this.#members.length) {
       return position;
     }
-    throw badCall(`there is no member ${name}; there are ${this.members.join(', ')}`);
+    throw badCall(`there is no member ${name}; the members are ${this.members.join(', ')}`);
   }
 }

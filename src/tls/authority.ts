@@ -88,7 +88,7 @@ export class Authority {
     const missing = [files.key, files.cert].find((path) => !existsSync(path));
     if (missing !== undefined) {
       throw new TlsFileError(
-        `${missing} does not exist; name the directory of the authority with --dir`,
+        `${missing} does not exist; set --dir to the directory of the certificate authority`,
       );
     }
     const certificate = await readCertificate(files.cert);
@@ -96,7 +96,7 @@ export class Authority {
     if (commonName === undefined) {
       throw new TlsFileError(
         `${files.cert} was not created by \`raftkv certs\`; ` +
-          'use the program that made it, or another --dir',
+          'use the program that created that file, or choose another directory with --dir',
       );
     }
     const key = await readKey(files, certificate);
@@ -144,7 +144,8 @@ export class Authority {
     const old = await readCertificate(path);
     if (!old.verify(this.certificate.publicKey)) {
       throw new TlsFileError(
-        `${path} is from another authority; delete ${dirname(path)}, and create it again`,
+        `${path} is from another authority; ` +
+          `delete ${dirname(path)}, and create the certificate again`,
       );
     }
     const cert = signCertificate(this.#requestFor(owner, days), old.publicKey);
@@ -161,7 +162,8 @@ export class Authority {
     const now = Date.now();
     if (this.expiresAt <= now) {
       throw new TlsFileError(
-        `${authorityFiles(this.directory).cert} has expired; create an authority in another --dir`,
+        `${authorityFiles(this.directory).cert} has expired; ` +
+          'create a new certificate authority in another directory (--dir)',
       );
     }
     const isMember = hosts.length > 0;

@@ -212,7 +212,7 @@ export function parseKey(file: NamedFile, bytes: Buffer | null): KeyObject {
     return createPrivateKey(bytes ?? '');
   } catch (cause) {
     const problem = bytes?.includes('ENCRYPTED')
-      ? 'is encrypted; give it without a passphrase'
+      ? 'is encrypted; use a key file that has no passphrase'
       : 'contains no PEM private key';
     throw new TlsFileError(`${named(file)} ${problem}`, { cause });
   }

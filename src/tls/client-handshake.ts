@@ -41,7 +41,9 @@ export async function secureConnection(socket: Socket, tls: HandshakeTls): Promi
       (await tls.revocations?.admit(secure));
     if (!refusal && !secure.destroyed) return secure;
     secure.destroy();
-    throw new Error(refusal ?? 'the peer closed the connection; it may want another certificate');
+    throw new Error(
+      refusal ?? 'the peer closed the connection; it may require a different client certificate',
+    );
   } catch (thrown) {
     socket.destroy();
     throw thrown;
@@ -51,7 +53,8 @@ export async function secureConnection(socket: Socket, tls: HandshakeTls): Promi
 /** Resolves to the reason if the handshake fails, and otherwise to null. */
 function awaitHandshake(socket: Socket, secure: TLSSocket): Promise<string | null> {
   const closed =
-    'the peer closed the connection during the handshake; it may want another certificate';
+    'the peer closed the connection during the handshake; ' +
+    'it may require a different client certificate';
   return new Promise((resolve) => {
     secure
       .once('secureConnect', () => resolve(null))
@@ -78,7 +81,10 @@ function whyFailed({ reason, code, message }: TlsError): string {
   if (reason === 'wrong version number') return 'the peer does not use TLS';
   if (reason?.endsWith('no application protocol')) return ANSWERS_IN_HTTP1;
   if (code === 'ECONNRESET') {
-    return 'the peer closed the connection during the handshake; it is restarting or has no TLS';
+    return (
+      'the peer closed the connection during the handshake; ' +
+      'the peer is restarting or does not support TLS on this port'
+    );
   }
   return reason ?? message;
 }

@@ -58,7 +58,7 @@ const VERIFY_ERRORS: Readonly<Record<string, string>> = {
   CERT_HAS_EXPIRED: 'its certificate has expired',
   CERT_NOT_YET_VALID: 'its certificate is not valid yet',
   INVALID_PURPOSE:
-    'its certificate has an extended key usage that does not allow its role as client or server',
+    'its certificate has the wrong extended key usage for its role (TLS client or TLS server)',
 };
 
 const UNKNOWN_AUTHORITY = [

@@ -38,8 +38,8 @@ const WRONG_PROTOCOL = {
     'it uses TLS, but this port does not; use the same scheme in the peer URL of this member ' +
     'and in --listen-peer-urls',
   'HTTP/1.1':
-    'it speaks HTTP/1.1, but members speak HTTP/2: it is a proxy, etcd or another program; ' +
-    'a proxy between members must forward TCP',
+    'it speaks HTTP/1.1, but members speak HTTP/2, so the caller is a proxy, etcd or another ' +
+    'program; a proxy between members must forward TCP connections unchanged',
 };
 const SAME_FILE = 'give all members the same --peer-secret-file';
 
@@ -150,7 +150,7 @@ export function acceptCaller(socket: Socket, secret: PeerSecret | null): Promise
       throw new Error(WRONG_PROTOCOL[protocol]);
     }
     if (secret?.isOptional === false) {
-      throw new Error('it does not use a secret; set --peer-secret-file there');
+      throw new Error('it does not use a secret; set --peer-secret-file on that peer');
     }
     socket.unshift(start);
     return socket;

@@ -88,7 +88,7 @@ async function describeMember(call: PeerCall): Promise<Replica> {
 async function describeReplica(call: PeerCall): Promise<Replica> {
   const replica = await callOnce(call, JoinService.DescribeReplica, {});
   if (replica.id === 0n || replica.peerURLs.length === 0) {
-    throw new Error('the response has no id or no peer URL');
+    throw new Error('the response lacks an id or a peer URL');
   }
   return replica;
 }

@@ -142,7 +142,7 @@ export function receivedReply<N extends RpcName>(
   response: PeerMessage['response'],
 ): Reply<N> {
   if (response?.case !== REPLY_FIELDS[name]) {
-    throw malformed(`the response to ${name} has the wrong type ${response?.case}`);
+    throw malformed(`the response to ${name} has the wrong type (${response?.case})`);
   }
   return response.value;
 }
@@ -202,7 +202,7 @@ function checkEntries(args: AppendEntriesArgs, entries: readonly raft.LogEntry[]
     term = entry.term;
   }
   if (term > args.term) {
-    throw malformed(`an entry has term ${term}, above the leader's ${args.term}`);
+    throw malformed(`an entry has term ${term}, above the leader's term ${args.term}`);
   }
 }
 
@@ -212,13 +212,13 @@ function receivedSnapshot({ snapshot, ...args }: InstallSnapshotArgs): raft.Inst
   const configuration = configurationFrom(snapshot.configuration);
   checkTermHistory(snapshot.termHistory);
   if (snapshot.term > term) {
-    throw malformed(`snapshot has term ${snapshot.term}, above the leader's ${term}`);
+    throw malformed(`snapshot has term ${snapshot.term}, above the leader's term ${term}`);
   }
   if (snapshot.index > MAX_SNAPSHOT_INDEX) {
     throw malformed(`snapshot has index ${snapshot.index}, expected at most ${MAX_SNAPSHOT_INDEX}`);
   }
   if (!isWellFormed(configuration)) {
-    throw malformed('snapshot has no voters, or lists of members that are unsorted or disagree');
+    throw malformed('snapshot has no voters, or its member lists are unsorted or inconsistent');
   }
   return { ...args, snapshot: { ...snapshot, configuration } };
 }

@@ -80,8 +80,8 @@ const KEEPALIVE_MS = 10_000;
 const QUIET_MS = 600_000;
 
 const CERTIFICATE_REMEDY =
-  'give it a server certificate for the host of its peer URL, ' +
-  'or allow this one with --peer-cert-allowed-hostname';
+  'give that peer a server certificate for the host in its peer URL, ' +
+  'or allow its current certificate with --peer-cert-allowed-hostname';
 
 /** Accepts the connections of other members for `transport`. @throws ListenError */
 export function startPeerServer(
@@ -271,7 +271,7 @@ async function admit(join: JoinHandler, args: AdmitArgs): Promise<ClusterDescrip
     throw new Error('its peer URLs are not valid');
   }
   if (join.describe().peerURLs.some(isSecureUrl) && !peerURLs.every(isSecureUrl)) {
-    throw new Error('it advertises a URL without TLS, and the cluster uses TLS; use https://');
+    throw new Error('it advertises a URL without TLS, but the cluster uses TLS; use https://');
   }
   return join.admit(args);
 }

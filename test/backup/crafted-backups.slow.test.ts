@@ -313,6 +313,6 @@ test('a backup of a later format is refused, and nothing is written', async () =
   assert.equal(await outcome(await withFormat('3.7.0')), 'served');
   assert.match(
     await outcome(await withFormat('3.10.0')),
-    /has storage version 3\.10\.0, raftkv \S+ reads versions up to 3\.7\.0; use a later version/,
+    /storage version 3\.10\.0, but raftkv \S+ reads versions up to 3\.7\.0; use a later version/,
   );
 });

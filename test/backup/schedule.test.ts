@@ -181,7 +181,7 @@ test('with a key, the status warns while the newest backup is not encrypted', as
   await members.pass(2);
   members.shared.add(nameOf(2, 1));
   await members.pass(2);
-  assert.match(a.status(null).warning, /compete with old-\S+\.db;/);
+  assert.match(a.status(null).warning, /also contains old-\S+\.db, which/);
   await members.pass(7);
   assert.equal(a.status(null).warning, '');
 });

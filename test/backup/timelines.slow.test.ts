@@ -185,7 +185,7 @@ test('a file with another name is not skipped until a later backup exists', asyn
   const mine = join(member.folder, 'mine.db');
   await member.run('snapshot', 'save', mine);
   await member.start('--backup-interval=1h');
-  assert.match((await member.run('status')).stdout, /restore may not use.*compete with mine\.db/);
+  assert.match((await member.run('status')).stdout, /may not use.*also contains mine\.db/);
   await member.lose();
   assert.match(await member.startWaiting(), /which of 2 backups .*mine\.db/);
   await member.start(`--restore-from=${mine}`);
@@ -217,8 +217,8 @@ test('a backup name cannot supersede a timeline from which the content does not 
   await member.lose();
   copyFileSync(foreign, join(member.folder, forged));
   const verify = (location: string) => member.run('snapshot', 'status', location);
-  assert.match((await verify(member.folder)).stderr, /claims to follow/);
-  assert.match(await member.startWaiting(), /claims to follow/);
+  assert.match((await verify(member.folder)).stderr, /this backup supersedes/);
+  assert.match(await member.startWaiting(), /this backup supersedes/);
   assert.equal((await verify(join(member.folder, forged))).code, 0);
   await member.start(`--restore-from=${own}`);
   assert.equal(await member.keys(), 'own');
@@ -295,7 +295,7 @@ test('an operator chooses between unrelated timelines, and only once', async (t)
   assert.match((await member.run('status')).stdout, /restore may not use.*--restore-from is none/);
   await member.start();
   await member.save('other');
-  assert.match((await member.run('status')).stdout, /restore may not use.*compete with \S+-r2\.db/);
+  assert.match((await member.run('status')).stdout, /may not use.*also contains \S+-r2\.db/);
   await member.lose();
 
   assert.match(await member.startWaiting(), /which of 2 backups .*--restore-from/);

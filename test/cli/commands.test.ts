@@ -324,10 +324,10 @@ test('snapshots', async () => {
       1,
       /restored is not empty: it contains .*; use an empty directory/,
     ],
-    [`snapshot restore ${backup} --name=n2`]: [1, /--initial-cluster has no n2=/],
+    [`snapshot restore ${backup} --name=n2`]: [1, /--initial-cluster must contain n2=/],
     [`snapshot restore ${backup} --bump-revision=5`]: [
       128,
-      /needs a positive number and --mark-compacted; use both flags or neither$/m,
+      /must be positive and requires --mark-compacted; use both flags or neither$/m,
     ],
     'snapshot status /nowhere/b.db': [1, /^Error: (\w:)?.nowhere.b\.db does not exist$/m],
     'snapshot save /nowhere/b.db': [

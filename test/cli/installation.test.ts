@@ -209,7 +209,7 @@ test('doctor considers that an address in --join may belong to a removed member'
     `--data-dir=${join(folder, 'unused')}`,
     '--listen-client-urls=http://127.0.0.1:1',
   ]);
-  assert.match(stdout, /127\.0\.0\.1:2: .*; if its member was removed, delete the address/);
+  assert.match(stdout, /127\.0\.0\.1:2: .*; if that replica was removed, delete the address/);
 });
 
 test('raftkv dev says that a backup is encrypted, and how to decrypt it', async () => {

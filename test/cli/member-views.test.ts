@@ -83,8 +83,8 @@ test('the summary tells how many more failures the cluster tolerates', () => {
         { leaderId: 0n, voteChange: 'gaining' },
       ),
       'leaderless',
-      'without a leader: old voters 1 of 3 members, quorum 2, ' +
-        'new voters 2 of 3 members, quorum 2; n1, n3 do not answer',
+      'without a leader: old voters (1 of 3 members, quorum 2), ' +
+        'new voters (2 of 3 members, quorum 2); n1, n3 do not answer',
     ],
     // A member that lags behind still has an alarm that has ended.
     [
@@ -119,7 +119,7 @@ test('finds members that do not answer, lag behind, or differ', () => {
   assert.deepEqual(problems({}, {}, {}), []);
   assert.deepEqual(problems({}, {}, dead), [
     'VOTER_DOWN: n3 does not answer',
-    'VOTERS_NEEDED: writes stop if one of n1, n2 stops',
+    'VOTERS_NEEDED: writes stop if any of n1, n2 fails',
   ]);
   assert.deepEqual(codes({}, {}, {}, {}, { leaderId: 0n }), ['VOTER_CUT_OFF']);
   assert.deepEqual(codes({}, {}, {}, learner), ['LEARNER_WAITS']);
@@ -141,7 +141,7 @@ test('passes on the errors of a member of 0.3.0, which has no findings', () => {
 
 test('finds a zone or a host whose loss stops the cluster', () => {
   const [a, b, c] = [{ zone: 'a' }, { zone: 'b' }, { zone: 'c' }];
-  const fatal = (place: string) => `ZONE_NEEDED: ${place}; the cluster does not survive its loss`;
+  const fatal = (place: string) => `ZONE_NEEDED: ${place}; the cluster cannot tolerate losing it`;
   assert.deepEqual(problems(a, b, c), []);
   assert.deepEqual(problems(a, a, b), [fatal('zone a: 2 voters')]);
   assert.deepEqual(problems(a, a, b, b, { ...c, isUnhealthy: true }), [

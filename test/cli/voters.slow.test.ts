@@ -45,8 +45,8 @@ scenario('sets the number of voters, and shows zones', ['--bcrypt-cost=4'], asyn
   });
   assert.match(await described.text(), /"voters":\["\d+","\d+","\d+"\].*"wanted_voters":3/);
   await shows('status', /^r1 +\w+ +\S+ +a +(leader|follower) /m);
-  await shows('status', /^zone a: 1 voter; the cluster survives its loss$/m);
-  await shows('doctor', /^warning +zones +zone b: 2 voters; the cluster does not survive its/m);
+  await shows('status', /^zone a: 1 voter; the cluster can tolerate losing it$/m);
+  await shows('doctor', /^warning +zones +zone b: 2 voters; the cluster cannot tolerate/m);
   await shows('status', /^the cluster is set to 3 voters, but --voters is 1 at r1, r2, r3; /m);
   await second.until('logs its option', async () => /differs from --voters/.test(second.log));
   await until('the audit log has the call', () =>
@@ -54,7 +54,7 @@ scenario('sets the number of voters, and shows zones', ['--bcrypt-cost=4'], asyn
   );
 
   await restart(third, ['--voters=5', '--zone=c']);
-  await shows('status', /^zone c: 1 voter; the cluster survives its loss$/m);
+  await shows('status', /^zone c: 1 voter; the cluster can tolerate losing it$/m);
   await shows('doctor', /^warning +voters +the cluster is set to 3 voters, .* is 5 at r3; /m);
 
   // A changed value in the Helm chart has the same effect.

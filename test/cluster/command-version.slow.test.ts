@@ -56,7 +56,7 @@ test(
       assert.match(
         member.log,
         new RegExp(
-          `uses commands of version ${NEXT}, this build understands them up to version ${COMMAND_VERSION}`,
+          `uses commands of version ${NEXT}, but this build understands them only up to version ${COMMAND_VERSION}`,
         ),
       );
     };

@@ -83,7 +83,7 @@ test(
 
     member.start();
     await cluster.ready();
-    assert.match((await save()).stderr, /is in use; save a running member with --endpoints/);
+    assert.match((await save()).stderr, /is in use; to back up a running member, use --endpoints/);
     await member.terminate();
     changeInTable(log, valueOf(3));
     member.start();

@@ -289,7 +289,7 @@ test('a member that joins the wrong cluster explains the difference', options, a
   assert.equal(await learner.ended(), 1);
   assert.match(
     learner.log,
-    /the cluster at http:\S+, which is m1=http:\S+: member count is unequal \(MEMBER_CANNOT_JOIN\)/,
+    /at http:\S+, whose members are m1=http:\S+: member count is unequal \(MEMBER_CANNOT_JOIN\)/,
   );
 });
 

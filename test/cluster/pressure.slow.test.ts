@@ -279,7 +279,7 @@ test(
     t.after(() => single.destroy());
     const [limited] = single.members as [MemberProcess];
     limited.start([], ['prlimit', '--nofile=100']);
-    await limited.logs(/may open 100 files, and a member needs at least 256/);
+    await limited.logs(/can open only 100 files, but a member needs at least 256/);
     assert.notEqual(await limited.ended(), 0);
     limited.start([], ['prlimit', '--nofile=256']);
     await single.ready();

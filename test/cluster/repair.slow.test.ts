@@ -65,7 +65,7 @@ test(
 
     first.start(['--force-new-cluster']);
     assert.equal(await first.ended(), 3);
-    assert.match(first.log, /a majority of the voters answers; remove --force-new-cluster/);
+    assert.match(first.log, /a majority of the voters is reachable; remove --force-new-cluster/);
     for (const member of [second, third]) await member.kill();
 
     first.start(['--force-new-cluster']);
@@ -91,7 +91,7 @@ test(
     await first.terminate();
     first.start(['--force-new-cluster']);
     await cluster.memberReady(first);
-    await first.logs(/was already executed at an earlier start and has no effect/);
+    await first.logs(/was already used at an earlier start and has no effect/);
     assert.equal(await clusterIdOf(first), forced);
     await first.kill();
     // With the flags of the old cluster.

@@ -248,7 +248,7 @@ scenario('clones with their own --join never join the original', FLAGS, async (p
   for (const clone of clones) staging.start(clone);
   for (const clone of clones.slice(0, 2)) await clone.logs(/are superseded, and are kept/);
   // Nothing shows that the third is a copy, because its original does not run.
-  await clones[2].logs(/no majority of the voters answers/);
+  await clones[2].logs(/cannot reach a majority of voters/);
   for (const clone of clones) assert.notEqual((await clone.probe('/readyz')).status, 200);
 
   await production.run([stopped]);
@@ -269,11 +269,11 @@ scenario(
     await write(clones[0], 'staging', 30);
     await restart(staging, clones);
 
-    const reports = notCloned.log.split('no majority of the voters answers').length;
+    const reports = notCloned.log.split('cannot reach a majority of voters').length;
     production.start(notCloned);
     await notCloned.until(
       'has found no majority',
-      () => notCloned.log.split('no majority of the voters answers').length > reports,
+      () => notCloned.log.split('cannot reach a majority of voters').length > reports,
     );
     await production.run(production.all.slice(0, 2));
     assert.deepEqual(await contentOf(notCloned), {});
@@ -334,7 +334,7 @@ scenario(
       return (await commandAt(survivor, 'status')).stdout.includes('without a leader');
     });
     replicas.start(removed);
-    await removed.logs(/no majority of the voters answers/);
+    await removed.logs(/cannot reach a majority of voters/);
     assert.match((await commandAt(removed, 'repair --yes')).stderr, /r3 knows that r1 was removed/);
   },
 );

@@ -321,7 +321,7 @@ test('rejects each invalid configuration with one line that says what to do', as
       '--listen-client-urls=https://localhost:1',
       /https:\/\/ needs --tls-dir, or --cert-file and --key-file, or --auto-tls$/,
     ],
-    ['--listen-client-urls=unix://', /the socket path is missing, as in unix:\/\/\/run/],
+    ['--listen-client-urls=unix://', /add the socket path, as in unix:\/\/\/run/],
     ['--listen-client-urls=', /remove the empty entry/],
     ['--listen-client-urls=unix:///s --listen-metrics-urls=unix:///s', /use the same port/],
     ['--listen-client-urls=http://localhost:2380', /same port; give each its own/],
@@ -371,7 +371,7 @@ for (const prefix of ['--', '--peer-']) {
     const listen = `--listen-${prefix === '--' ? 'client' : 'peer'}-urls=https://localhost:1`;
     const flags = ['cert-file=/c', 'key-file=/k', 'client-cert-auth'].map((flag) => prefix + flag);
     assert.deepEqual((await load([listen, ...flags])).warnings, [
-      `${prefix}client-cert-auth without ${prefix}trusted-ca-file accepts the certificates of all public authorities, which anybody can get; set ${prefix}trusted-ca-file to your own authority`,
+      `${prefix}client-cert-auth without ${prefix}trusted-ca-file accepts certificates from all public authorities, and anybody can get such a certificate; set ${prefix}trusted-ca-file to the certificate of your own authority`,
     ]);
     assert.deepEqual((await load([listen, ...flags, `${prefix}trusted-ca-file=/a`])).warnings, []);
   });
@@ -475,7 +475,7 @@ test('creates the data directory for its owner only, and rejects a path that is 
   assert.equal(isExposed(path), false);
   const taken = file('not a folder');
   assert.throws(() => prepareDataDir(taken), /is a file; use a directory/);
-  assert.throws(() => prepareDataDir(join(taken, 'below')), /a parent is a file/);
+  assert.throws(() => prepareDataDir(join(taken, 'below')), /part of its path is a file/);
 });
 
 test('rejects a data directory of etcd, instead of starting without its keys', async () => {
@@ -483,5 +483,5 @@ test('rejects a data directory of etcd, instead of starting without its keys', a
   mkdirSync(join(path, 'member', 'snap'), { recursive: true });
   writeFileSync(join(path, 'member', 'snap', 'db'), '');
   const { config } = await load(['--data-dir', path]);
-  await assert.rejects(identityAtStart(config), /contains data of etcd.*raftkv snapshot restore/);
+  await assert.rejects(identityAtStart(config), /contains etcd's data.*raftkv snapshot restore/);
 });

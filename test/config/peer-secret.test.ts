@@ -68,7 +68,7 @@ test('rejects a file without a good secret, and says how to create one', async (
     ],
     [
       authority.write('three', [old, next, old].join('\n')),
-      /has 3 secrets, expected one, or two while the secret is being/,
+      /has 3 secrets, but it must have one, or two while the secret is being/,
     ],
   ];
   for (const [path, expected] of cases) await assert.rejects(read(path), { message: expected });

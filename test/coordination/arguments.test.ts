@@ -66,7 +66,10 @@ test('an unknown option is an error in every call, before a request is sent', as
       () => c.status(UNKNOWN),
       () => connect({ endpoints: ['127.0.0.1:1'], ttl: 5 } as never),
     ],
-    { code: 'COORDINATION_BAD_ARGUMENT', message: /^ttl is not an option of .+; it has \w+/ },
+    {
+      code: 'COORDINATION_BAD_ARGUMENT',
+      message: /^ttl is not an option of .+; the valid options are \w+/,
+    },
   );
   assert.deepEqual(channel.requests, []);
 });

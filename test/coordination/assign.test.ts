@@ -187,7 +187,10 @@ test('without a logger, items whose work ignores its signal cause one warning', 
   await clock.run(16_000);
   const warnings = warn.mock.calls.map((call) => String(call.arguments[0]));
   assert.equal(warnings.length, 1);
-  assert.match(warnings.join(), /^work still runs after its abort signal has fired .*"item":"t0"/);
+  assert.match(
+    warnings.join(),
+    /^work is still running after its abort signal has fired .*"item":"t0"/,
+  );
 });
 
 test('stuck work on each replica delays only its own item after an outage', async () => {
@@ -220,7 +223,7 @@ test('stuck work on each replica delays only its own item after an outage', asyn
     .with('this replica has lost all items that were assigned to it')
     .map((line) => line['items']);
   assert.deepEqual(lost, [100, 100, 100]);
-  assert.equal(log.with('work still runs after its abort signal has fired').length, 3);
+  assert.equal(log.with('work is still running after its abort signal has fired').length, 3);
 });
 
 test('assignments with one item each go to different replicas', async () => {

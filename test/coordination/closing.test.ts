@@ -56,7 +56,7 @@ test('close() releases a lock after the grace period, with a warning that names 
   await assert.rejects(coordinator.lock('another'), { code: 'COORDINATION_CLOSED' });
   await clock.run(2);
   assert.deepEqual([next.isPending, closing.isPending], [false, false]);
-  const [line] = log.with('work is still running after closeGraceMs and loses its locks');
+  const [line] = log.with('work is still running after closeGraceMs and will lose its locks');
   assert.deepEqual([line?.['holds'], line?.['closeGraceMs']], [['job'], 5_000]);
   await assert.rejects(coordinator.get('k'), { code: 'COORDINATION_CLOSED' });
 });

@@ -124,5 +124,5 @@ test('a mirror logs a value that it cannot decode', async () => {
   const { cluster, join, log } = await world();
   await cluster.client.put('flags/a', '{');
   await join().coordinator.namespace('', { codec: json() }).mirror('flags/');
-  assert.equal(log.with('a mirror leaves out an unreadable value')[0]?.['key'], 'flags/a');
+  assert.equal(log.with('a mirror skipped a value that it cannot decode')[0]?.['key'], 'flags/a');
 });

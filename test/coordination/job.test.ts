@@ -114,12 +114,12 @@ test('a tick that crashes its process is given up, reported once, and can be ret
   assert.equal(errors.filter((code) => code === 'COORDINATION_GAVE_UP').length, 1);
   const ticks = log.with('gave up a tick').map((line) => line['tick']);
   assert.deepEqual(ticks, [minute(1)]);
-  const crashes = log.with('an attempt of a tick has reported no result');
+  const crashes = log.with('an attempt to run a tick has reported no result');
   assert.deepEqual(
     crashes.map((line) => [line['tick'], line['attempt']]),
     [1, 2, 3, 4].map((attempt) => [minute(1), attempt]),
   );
-  const error = 'its process ended or lost its lease';
+  const error = 'the process that ran the tick ended or lost its lease';
   const failed = [{ tick: minute(1), attempts: 5, isRunning: false, error }];
   assert.deepEqual(await latest.status(), { pending: [], failed });
 
@@ -156,7 +156,7 @@ test('failures are retried with increasing backoff, and after a fix the job catc
   await clock.run(6 * MINUTE_MS);
   const seconds = times.map((time) => time / 1_000);
   assert.deepEqual(seconds, [60, 70, 90, 130, 210, 210, 220, 240, 280, 360, 360]);
-  const [line] = log.with('an attempt of a tick has failed');
+  const [line] = log.with('an attempt to run a tick has failed');
   assert.deepEqual([line?.['tick'], line?.['attempt'], line?.err?.message], [minute(1), 1, 'down']);
   await Promise.all(broken.map(({ coordinator }) => coordinator.close()));
   // Earlier ticks take longer, so they would end last if all began at once.
@@ -267,7 +267,7 @@ test('a job that a single replica has run ahead of time is reported, and starts 
   start();
   await clock.run(MINUTE_MS);
   assert.notDeepEqual(
-    log.with('a job has reached a tick that is in the future by the clock of this replica'),
+    log.with('a job has reached a tick that is in the future according to the local clock'),
     [],
   );
   await cluster.client.del('j/@raftkv/job/active/cursor');
@@ -368,7 +368,7 @@ test('without a logger, a failure is a warning with the tick and the stack', asy
   join({ logger: undefined }).coordinator.job('j', every(MINUTE_MS), fail);
   await clock.run(MINUTE_MS);
   const warning =
-    /^an attempt of a tick has failed .*"1970-01-01T00:01:00.000Z".*\nError: down\n +at /;
+    /^an attempt to run a tick has failed .*"1970-01-01T00:01:00.000Z".*\nError: down\n +at /;
   assert.match(String(warn.mock.calls[0]?.arguments[0]), warning);
 });
 
@@ -457,7 +457,7 @@ test('a logger that throws does not stop a job, and its line becomes a warning',
   start(({ attempt }) => attempt > 1 || fail());
   await clock.run(1.5 * MINUTE_MS);
   assert.deepEqual(done, [1]);
-  assert.match(String(warn.mock.calls[0]?.arguments[0]), /^an attempt of a tick has failed/);
+  assert.match(String(warn.mock.calls[0]?.arguments[0]), /^an attempt to run a tick has failed/);
 });
 
 test('console receives the message first', async (t) => {
@@ -465,7 +465,7 @@ test('console receives the message first', async (t) => {
   const { clock, start } = await replicas();
   start(fail, { logger: console });
   await clock.run(MINUTE_MS);
-  assert.equal(warn.mock.calls[0]?.arguments[0], 'an attempt of a tick has failed');
+  assert.equal(warn.mock.calls[0]?.arguments[0], 'an attempt to run a tick has failed');
 });
 
 test('the end of abandoned work is logged', async () => {
@@ -493,7 +493,7 @@ test('an attempt that has failed or was handed over is not logged as a crash', a
   start();
   await clock.run(20_000);
   assert.deepEqual(begun, [1, 1, 1]);
-  assert.deepEqual(log.with('an attempt of a tick has reported no result'), []);
+  assert.deepEqual(log.with('an attempt to run a tick has reported no result'), []);
 });
 
 test('retry() rejects a time that is neither on the schedule nor a failed tick', async () => {

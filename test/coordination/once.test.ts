@@ -126,7 +126,7 @@ test('the record is written when the cluster is back, or its absence is reported
   const patient = watched(coordinator.once('a', work, { ttlMs: 60_000 }));
   const hasty = watched(coordinator.once('b', work, { ttlMs: 60_000, waitMs: 1_000 }));
   await clock.run(10_000);
-  assert.match(String(hasty.error), /the work of b is done, but this could not be recorded/);
+  assert.match(String(hasty.error), /for key b is done, but its completion could not be recorded/);
   assert.equal(codeOf(hasty.error), 'COORDINATION_LEASE_LOST');
   channel.fate = () => 'done';
   await clock.run(1_000);

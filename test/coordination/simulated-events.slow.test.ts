@@ -195,7 +195,7 @@ test('work that hangs is abandoned after its lease is lost', async () => {
   await cluster.advance(20_000);
   // The leader, the tick and the item run again. The callers of the other recipes still wait.
   assert.deepEqual([runs, replica.row.withLock, replica.row.once], [5 + 3, 'runs', 'runs']);
-  const stuck = log.with('work still runs after its abort signal has fired');
+  const stuck = log.with('work is still running after its abort signal has fired');
   const subjects = stuck.map((line) => Object.keys(line)[1]).sort();
   assert.deepEqual(subjects, ['assignment', 'election', 'job', 'lock', 'once']);
   const lost = log.with('lost a lease').map((line) => line['holds']);

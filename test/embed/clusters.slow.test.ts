@@ -57,7 +57,7 @@ test('without a majority, errors say which members answer', async () => {
   const coordinator = node.coordinator({ defaultTimeoutMs: 50 });
   const failing: readonly (readonly [RegExp, () => Promise<unknown>])[] = [
     [
-      new RegExp(`^not ready within 50 ms: no leader, ${words}$`),
+      new RegExp(`^not ready within 50 ms: there is no leader; ${words}$`),
       () => node.ready({ timeoutMs: 50 }),
     ],
     [new RegExp(`^etcdserver: no leader: ${words}$`), () => coordinator.put('a', 'b')],

@@ -66,13 +66,16 @@ test('commands reach the member in --data-dir, and see its whole cluster', async
 
 test('--embedded finds the only member without dataDir', async () => {
   useNewTmpdir();
-  await assertFails(['status', '--embedded'], /no member runs in .*TMPDIR/);
+  await assertFails(['status', '--embedded'], /no member is running in .*TMPDIR/);
   const url = await freeUrl();
   const node = await startReplica(url, url);
   await node.coordinator().put('a', 'b');
   assert.equal(await printed('get', 'a', '--embedded'), 'a\nb\n');
   await startReplica(await freeUrl(), url);
-  await assertFails(['status', '--embedded'], /several members run; select one with --data-dir/);
+  await assertFails(
+    ['status', '--embedded'],
+    /several members are running; select one with --data-dir/,
+  );
 });
 
 test('a replica leaves its cluster although a command is connected to it', async () => {
@@ -107,7 +110,10 @@ test('a watch continues after a restart of the application', async () => {
 test('the flags for an embedded member fail instead of reaching another one', async () => {
   const dataDir = folder();
   const local = `--data-dir=${dataDir}`;
-  await assertFails(['get', 'a', local], /no application of this user runs a member there\)$/m);
+  await assertFails(
+    ['get', 'a', local],
+    /the current user is not running an embedded member in that directory\)$/m,
+  );
   await assertFails(['get', 'a', local, '--user=alice:secret'], /--user cannot be used/);
   await assertFails(['get', 'a', local, '--endpoints=h1:2379'], /--endpoints cannot be used/);
   await assertFails(['get', 'a', '--data-dir='], /--data-dir is empty/);

@@ -158,7 +158,7 @@ test('ready() fails at its timeout or with its signal while there is no leader',
   await assert.rejects(node.ready({ timeoutMs: 0 }), {
     code: 'NODE_NOT_READY',
     message:
-      /^not ready within 0 ms: no leader, none has been known for \d+\.\d s, in term \d+; this member is alone, and will lead after its election timeout$/,
+      /^not ready within 0 ms: there is no leader; none has been known for \d+\.\d s, in term \d+; this is the only member and will become leader after its election timeout$/,
   });
   for (const timeoutMs of [0.5, -1]) {
     await assert.rejects(node.ready({ timeoutMs }), { code: 'NODE_NOT_READY' });

@@ -153,8 +153,8 @@ test('a repair prefers the log with the later term to a longer one', async () =>
     const part = new Repair(context, { halt() {} }, { ownRepairs: 0, ask }, () => {});
     return (await part.plan()).refusal;
   };
-  assert.match(await refusalBeside(6, 10), /^2 has later data/);
-  assert.match(await refusalBeside(5, 21), /^2 has later data/);
+  assert.match(await refusalBeside(6, 10), /^2 has more recent data/);
+  assert.match(await refusalBeside(5, 21), /^2 has more recent data/);
   assert.equal(await refusalBeside(4, 30), '');
   assert.equal(await refusalBeside(5, 20), '');
 });

@@ -149,7 +149,7 @@ test('voters and learners report a lost majority, and do not repair it', async (
   const { sim, voters } = deployment;
   for (const host of voters.slice(0, 2)) deployment.kill(host);
   await sim.pass(15 * electionTimeoutMs);
-  assert.equal(deployment.counts.get('log: no majority of the voters answers'), 2);
+  assert.equal(deployment.counts.get('log: cannot reach a majority of voters'), 2);
   assert.deepEqual(
     deployment.running.map((host) => sim.member(host).status().leaderId),
     [null, null],

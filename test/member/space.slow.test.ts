@@ -95,7 +95,7 @@ test('a backup that nobody reads is ended when it keeps compacted history', asyn
   await untilReclaimed(member);
   await assert.rejects(backup.nextChunk(), {
     code: 'MEMBER_BACKUP_EXPIRED',
-    message: /too slowly, and it kept 5 MiB/,
+    message: /too slowly, and the transfer kept 5 MiB/,
   });
   await backup.close();
   assert.deepEqual(failures, []);

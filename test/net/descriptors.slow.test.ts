@@ -21,6 +21,6 @@ test('a member knows its limit of open files without /proc, as on macOS', option
   const program = ['sh', '-c', 'ulimit -n 100; exec "$@"', 'sh', ...node] as const;
   const member = new Running((await place('n1')).args, {}, { program });
   t.after(() => member.kill());
-  await member.said(/may open 100 files|ready to serve/);
-  assert.match(member.stderr, /may open 100 files, and a member needs at least 256/);
+  await member.said(/can open only 100 files|ready to serve/);
+  assert.match(member.stderr, /can open only 100 files, but a member needs at least 256/);
 });

@@ -78,7 +78,7 @@ test('rejects a truncated configuration', () => {
   const cut = Buffer.concat([record.subarray(0, -4)]);
   cut.writeUInt32BE(cut.length - RECORD_HEADER_BYTES, 0);
   cut.writeUInt32BE(crc32(cut.subarray(8)), 4);
-  assert.throws(() => decodeRecords(cut), /ends within its configuration/);
+  assert.throws(() => decodeRecords(cut), /has a truncated configuration/);
 });
 
 test('detects any single flipped bit', () => {

@@ -75,7 +75,7 @@ test('rejects an entry whose term is below the term of the snapshot before it', 
   };
   await assert.rejects(
     new PeerReceiver(raft).appendEntries(args),
-    /entry 4 of term 1 cannot follow one of term 2/,
+    /entry 4 of term 1 cannot follow an entry of term 2/,
   );
   assert.equal(raft.failure, null);
 });

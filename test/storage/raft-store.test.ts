@@ -140,7 +140,7 @@ test('rejects a change that does not continue the log', async (t) => {
   await store.save({ hardState: TERM_9, entries: log(1, 1, 3) });
   await store.compact(marker(2, 1));
   disk.batches.length = 0;
-  await assert.rejects(store.save({ entries: log(5, 1, 1) }), /entry 5 leaves a gap after 3/);
+  await assert.rejects(store.save({ entries: log(5, 1, 1) }), /entry 5 leaves a gap after entry 3/);
   await assert.rejects(
     store.save({ entries: log(2, 1, 1) }),
     /entry 2 is already in the snapshot, which ends at 2/,
@@ -151,7 +151,7 @@ test('rejects a change that does not continue the log', async (t) => {
   );
   await assert.rejects(store.save({ entries: log(4, 10, 1) }), /entry 4 has term 10/);
   await assert.rejects(store.compact(marker(1, 1)), /cannot move back from 2/);
-  await assert.rejects(store.compact(marker(9, 1)), /the log ends with 3/);
+  await assert.rejects(store.compact(marker(9, 1)), /the log ends with entry 3/);
   assert.equal(disk.batches.length, 0);
 });
 
@@ -185,7 +185,7 @@ for (const [what, save] of Object.entries(promises)) {
     await rewrite(disk, 'raft', [...creation, ...disk.batches.slice(0, -1)]);
     await assert.rejects(
       reloaded(disk),
-      /raft: it ends with write 1, expected at least 2; .*\/runbooks.md/,
+      /raft: the last write in the log is number 1, expected at least 2; .*\/runbooks.md/,
     );
   });
 }

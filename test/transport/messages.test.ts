@@ -65,7 +65,7 @@ test('rejects entries that do not continue the log they claim to continue', () =
     resent('appendEntries', { prevLogTerm: 7 }),
     malformed(/entry 42 has term 6, expected at least 7/),
   );
-  assert.throws(resent('appendEntries', { term: 6 }), malformed(/term 7, above the leader's 6/));
+  assert.throws(resent('appendEntries', { term: 6 }), malformed(/7, above the leader's term 6/));
   const gap = [makeEntry(42, 6, Buffer.alloc(1)), makeEntry(44, 6, Buffer.alloc(1))];
   assert.throws(resent('appendEntries', { entries: gap }), malformed(/index 44, expected 43/));
 });

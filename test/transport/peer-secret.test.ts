@@ -82,7 +82,7 @@ test('rejects a caller with another secret or none, and both ends log why', asyn
   assert.deepEqual(handler.asked, []);
   assert.deepEqual(reasons(), [
     'it uses another secret; give all members the same --peer-secret-file',
-    'it does not use a secret; set --peer-secret-file there',
+    'it does not use a secret; set --peer-secret-file on that peer',
   ]);
 });
 

@@ -115,7 +115,7 @@ const strangers: readonly (readonly [string, () => Pair, RegExp])[] = [
   [
     'that may be used by servers alone',
     () => issue('server-only', { commonName: 'member', usages: ['server'] }),
-    /^its certificate has an extended key usage that does not allow its role as client or server$/,
+    /^its certificate has the wrong extended key usage for its role \(TLS client or TLS server\)$/,
   ],
   [
     'that is not valid yet',
@@ -242,25 +242,25 @@ const impostors: readonly (readonly [string, () => Pair, bigint, RegExp])[] = [
     'of a user',
     () => issue('user', { commonName: 'mallory', hosts: [], usages: ['client'] }),
     ALICE,
-    /^not member 8e9e: its certificate names no host, only the common name mallory, expected 127\.0\.0\.1 or alice\.members\.example; give it .*--peer-cert-allowed-hostname$/,
+    /^not member 8e9e: its certificate names no host, only the common name mallory, expected 127\.0\.0\.1 or alice\.members\.example; give that peer .*--peer-cert-allowed-hostname$/,
   ],
   [
     'of a web server',
     () => issue('web', { commonName: 'www', hosts: ['www.example', '127.0.0.1'] }),
     BOB,
-    /^not member fd42: its certificate names DNS:www\.example, IP Address:127\.0\.0\.1, expected bob\.members\.example; give it/,
+    /^not member fd42: its certificate names DNS:www\.example, IP Address:127\.0\.0\.1, expected bob\.members\.example; give that peer/,
   ],
   [
     'of another member',
     () => good,
     BOB,
-    /names IP Address:127\.0\.0\.1, expected bob\.members\.example; give it/,
+    /names IP Address:127\.0\.0\.1, expected bob\.members\.example; give that peer/,
   ],
   [
     'that names the member and is only valid for clients',
     () => issue('client-only', { hosts: ['127.0.0.1'], usages: ['client'] }),
     ALICE,
-    /^not member 8e9e: its certificate is only valid for clients, expected the extended key usage serverAuth; give it/,
+    /^not member 8e9e: its certificate is only valid for clients, expected the extended key usage serverAuth; give that peer/,
   ],
   [
     'of a member with an unknown id',

@@ -138,7 +138,7 @@ function unknownHost(host: string): string {
 function unknownOrigin(origin: string | undefined): string {
   const page = origin === undefined ? 'another site' : JSON.stringify(origin);
   return (
-    `raftkv does not accept requests from web pages of ${page}.\n` +
+    `raftkv does not accept requests from web pages served by ${page}.\n` +
     `To allow them, start the member with --cors ${JSON.stringify(origin ?? '*')}.\n`
   );
 }

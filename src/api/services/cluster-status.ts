@@ -86,7 +86,7 @@ function requireVoterCount(member: MemberApi): void {
   if (!member.members().some(({ management }) => management)) {
     throw refusal(
       Status.FAILED_PRECONDITION,
-      'the members of this cluster run without --join, so it has no number of voters to set; ' +
+      'cannot set the number of voters, because the members run without --join; ' +
         'use `member add`, `member promote` and `member remove`',
     );
   }

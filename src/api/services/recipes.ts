@@ -339,7 +339,7 @@ export class Recipes {
     } catch (thrown) {
       this.parts.logger.warn(
         { err: asError(thrown) },
-        'cannot remove the key of a Lock or Campaign that has failed',
+        'cannot remove the key that a failed Lock or Campaign call left behind',
       );
     }
   }

@@ -201,7 +201,7 @@ export class WatchSender {
     transfer.bytes += part.length;
     if (transfer.bytes > MAX_WHOLE_RESPONSE_BYTES) {
       watch.cancel(
-        `etcdserver: the events of revision ${revision} have more than ` +
+        `etcdserver: the events of revision ${revision} are larger than ` +
           `${MAX_WHOLE_RESPONSE_BYTES} bytes; create the watch with the fragment option`,
       );
     } else if (!isPartial) {

@@ -81,7 +81,7 @@ const REFUSALS = {
   emptyRange: 'mvcc: watcher range is empty',
   duplicateId: 'mvcc: duplicate watch ID provided on the WatchStream',
   compacted: EtcdError.compacted,
-  memory: 'etcdserver: too many watches, the memory for clients is exhausted',
+  memory: 'etcdserver: too many watches; the memory budget for clients is exhausted',
 } as const;
 
 /** The dependencies and settings that the Watch service passes to each stream. */

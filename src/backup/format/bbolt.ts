@@ -299,7 +299,7 @@ function isLeaf({ id, bytes }: Page): boolean {
 /** Yields the byte offset of each element in the page. */
 function* elementOffsets({ id, bytes }: Page): Iterable<number> {
   const end = PAGE_HEAD_BYTES + bytes.readUInt16LE(10) * ELEMENT_BYTES;
-  if (end > bytes.length) throw damaged(`page ${id} has more elements than fit into it`);
+  if (end > bytes.length) throw damaged(`page ${id} has more elements than it can hold`);
   for (let at = PAGE_HEAD_BYTES; at < end; at += ELEMENT_BYTES) yield at;
 }
 

@@ -123,8 +123,8 @@ export class HistoryCheck {
 function missingHistory(revision: number): SnapshotStreamError {
   return new SnapshotStreamError(
     `changes of revision ${revision} are missing, although that revision is not compacted ` +
-      '(a restore with --bump-revision 1 --mark-compacted keeps the keys that the file has, ' +
-      'without history)',
+      '(to restore the keys in the file without their history, ' +
+      'use --bump-revision 1 --mark-compacted)',
   );
 }
 

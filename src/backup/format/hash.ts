@@ -36,7 +36,7 @@ export async function checkHash(chunks: AsyncIterable<Buffer>): Promise<void> {
   if (sizeBytes % BLOCK_BYTES === 0) {
     throw new SnapshotStreamError(
       'it has no SHA-256 at its end; ' +
-        'add --skip-hash-check if it is a copy of member/snap/db of a stopped etcd',
+        'add --skip-hash-check if the file is a copy of member/snap/db from a stopped etcd member',
     );
   }
   if (sizeBytes % BLOCK_BYTES !== HASH_BYTES || !hash.digest().equals(tail)) {

@@ -172,7 +172,7 @@ export class EtcdBackup {
     const format = this.#value('meta', 'storageVersion')?.toString() ?? NEWEST_FORMAT;
     if (lowestVersion([format, NEWEST_FORMAT]) !== format) {
       throw new NewerFormatError(
-        `the backup has storage version ${format}, raftkv ${VERSION} reads versions up to ` +
+        `the backup has storage version ${format}, but raftkv ${VERSION} reads versions up to ` +
           `${NEWEST_FORMAT}; use a later version of raftkv, or a backup from before the upgrade`,
       );
     }

@@ -47,7 +47,7 @@ export async function completeRestore(store: KvStore, logger: Logger): Promise<o
     if (!isInvalid(thrown)) throw thrown;
     const lease: KvWrite = { table: 'lease', key: encodeLeaseKey(upload.id), value: null };
     await store.write([lease, ...blockRemovals(upload), stateWrite(state)]);
-    logger.error({ reason: thrown.message }, 'did not restore an invalid backup');
+    logger.error({ reason: thrown.message }, 'did not restore the backup because it is invalid');
     return null;
   }
 

@@ -61,7 +61,7 @@ export function buildOffer(backupDir: Listing, restoreFrom: Listing = NOTHING): 
   if (location === undefined) {
     const [first] = unusable;
     const reason =
-      damaged.length > 0 ? 'is damaged' : 'has outdated data that a restore has replaced';
+      damaged.length > 0 ? 'is damaged' : 'was made obsolete by a later restore';
     const noOther = `${reason}, and there is no other backup; name one with --restore-from`;
     return { ...offer, backup: undefined, problem: first ? `${first} ${noOther}` : problem };
   }

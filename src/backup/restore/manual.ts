@@ -79,7 +79,7 @@ export async function restoreBackup(restore: Restore): Promise<number> {
     return await withBackup(restore.backup, restore, async (backup) => {
       const revision = backup.revision + bumpRevision;
       if (bumpRevision > 0 && revision > MAX_BUMPED_REVISION) {
-        const sum = `revision ${backup.revision} of the backup and ${bumpRevision}`;
+        const sum = `${bumpRevision} and the backup's revision (${backup.revision})`;
         throw new ConfigError(`--bump-revision: the sum of ${sum} is above ${MAX_BUMPED_REVISION}`);
       }
       for (const path of paths) restrictToOwner(path);

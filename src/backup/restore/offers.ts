@@ -89,8 +89,8 @@ export function chooseBeginning(candidates: readonly Candidate[]): Beginning {
     const listed = newest.slice(0, MAX_LISTED).map((one) => `${one} (at ${findOwner(one)})`);
     const reason =
       `cannot tell which of ${newest.length} backups to restore: ` +
-      `${listed.join(', ')}. Choose one, and restart the member that has it with ` +
-      '--restore-from and its path. No other member may name a different backup';
+      `${listed.join(', ')}. Choose one, and restart the member that has it, setting ` +
+      '--restore-from to the path of that backup. No other member may name a different backup';
     return { kind: 'wait', reason };
   }
   const known = all.flatMap((offer) => [...offer.locations, ...offer.excluded]);

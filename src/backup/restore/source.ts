@@ -189,7 +189,7 @@ function requireFit(backup: EtcdBackup, location: string) {
     `${location} does not fit into the heap: its keys (${keys} or more) need more than the ` +
       `${Math.round(keyBytes / 2 ** 20)} MiB that are available for keys. Nothing was restored. ` +
       'Give each member as much memory as the members of the old cluster had: ' +
-      'raise the limit of its container, or --max-old-space-size in NODE_OPTIONS; ' +
+      'raise the memory limit of its container, or raise --max-old-space-size in NODE_OPTIONS; ' +
       'see docs/explanation/space-and-memory.md',
   );
 }
@@ -209,7 +209,7 @@ function unknown(problem: string): Listing {
  */
 function missing(location: string): Listing {
   const remedy = parseS3Url(location)
-    ? 'end the URL with a slash if it is a prefix'
+    ? 'if you mean a prefix, end the URL with a slash'
     : 'put the backup there, or create the folder if the cluster is new';
   return { ...NOTHING, problem: `${location} does not exist; ${remedy}` };
 }

@@ -23,7 +23,8 @@ export async function readBackupKeys(path: string) {
   const [recipient] = await Promise.all(identities.map(identityToRecipient)).catch(() => []);
   if (recipient === undefined) {
     throw new ConfigError(
-      `${shown}: expected lines that begin with AGE-SECRET-KEY-; create it with age-keygen -o FILE`,
+      `${shown}: expected lines that begin with AGE-SECRET-KEY-; ` +
+        'create the key file with age-keygen -o FILE',
     );
   }
   return {
@@ -59,7 +60,8 @@ export async function readBackupKeys(path: string) {
       const decrypter = new Decrypter();
       for (const identity of identities) decrypter.addIdentity(identity);
       const noKeyText =
-        `${shown} has no key for ${location}; ` + 'add the key with which it was written';
+        `${shown} has no key for ${location}; ` +
+        'add the key that was used to encrypt that backup';
       decrypter.addIdentity({ unwrapFileKey: () => fail(new ConfigError(noKeyText)) });
       try {
         yield* toBuffers(await decrypter.decrypt(ReadableStream.from(source())));

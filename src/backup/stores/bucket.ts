@@ -98,7 +98,9 @@ export class BackupBucket implements FileStore {
       listedBytes += Math.max(JSON.stringify(page).length, MIN_PAGE_BYTES);
       // Reject a response that is not a listing. The SDK would parse any web page as an empty
       // bucket, which would make a cluster bootstrap without data.
-      if (!page.Name && !page.Contents) throw invalid('got no listing (is this an S3 server?)');
+      if (!page.Name && !page.Contents) {
+        throw invalid('the response is not a bucket listing (is this an S3 server?)');
+      }
       for (const { Key = '', LastModified, Size = 0 } of page.Contents ?? []) {
         if (!Key.startsWith(Prefix)) {
           throw invalid('the listing ignores the prefix that was requested');

@@ -60,9 +60,9 @@ export async function openBackupStore(
         const mayBePlain = keys === null || (file.isNamed && !file.name.endsWith('.age'));
         if (!isEncrypted && !mayBePlain) {
           throw new ConfigError(
-            `${location} is not encrypted, although --backup-key-file is set; remove the file, ` +
-              'or if you trust it, name the file itself instead of its folder, with a name that ' +
-              'ends with .db',
+            `${location} is not encrypted, although --backup-key-file is set; ` +
+              'remove the file unless you trust it. To use the file, make sure that its name ' +
+              'ends with .db, and specify its full path instead of its folder',
           );
         }
         if (files.isLocal && !isEncrypted) path = location;
@@ -125,9 +125,9 @@ async function requireTrueName(path: string, file: ListedFile, files: FileStore)
   const rival = stored.find(({ timelineId }) => unproven.includes(timelineId));
   if (rival === undefined) return;
   throw new ConfigError(
-    `the name of ${location} claims to follow ${rival.name}, ` +
-      'but its content does not confirm that; ' +
-      'remove the wrong backup, or name the right file itself instead of its folder',
+    `the name of ${location} says that this backup supersedes ${rival.name}, ` +
+      'but the content of the backup does not confirm that; ' +
+      'remove the wrong backup, or specify the full path of the right one instead of the folder',
   );
 }
 

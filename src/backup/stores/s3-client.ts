@@ -138,7 +138,7 @@ export class RequestError extends Error {
       ? `${error.name}: ${error.message}`
       : '(is this an S3 server?)';
     const reason = status ? `${status} ${explanation}` : describeCause(error);
-    super(`${request.method} at ${way} has failed with ${reason}`);
+    super(`the ${request.method} request to ${way} failed with ${reason}`);
     this.status = status;
   }
 }

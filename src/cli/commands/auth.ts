@@ -17,8 +17,9 @@ export const accessCommands: readonly Command[] = [
   request({
     usage: 'auth enable',
     description:
-      'Enables authentication. Requires the user root, and grants it the role root if ' +
-      'necessary. Each request then needs a user, whose roles limit its access.',
+      'Enables authentication. The user root must exist, and is granted the role root if ' +
+      "necessary. From then on, each request must come from a user, and that user's roles " +
+      'determine what is allowed.',
     examples: ['raftkv user add root && raftkv auth enable', 'raftkv --user root get a'],
     method: AuthService.AuthEnable,
     async request(_, client) {
@@ -189,7 +190,8 @@ export const accessCommands: readonly Command[] = [
   }),
   request({
     usage: 'role revoke-permission <role name> <key> [endkey]',
-    description: 'Revokes a permission from a role. The key or range must equal the granted one.',
+    description:
+      'Revokes a permission from a role. The key or range must match the one that was granted.',
     flags: rangeFlags,
     examples: ['raftkv role revoke-permission app --prefix app/'],
     method: AuthService.RoleRevokePermission,

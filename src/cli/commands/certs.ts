@@ -28,7 +28,7 @@ const PEER_PORT = 2380;
 const DEFAULT_VOTERS = 3;
 const DEFAULT_DAYS = 365;
 
-const dir = value('directory of the authority and the certificates', 'certs');
+const dir = value('directory that holds the certificate authority and the certificates', 'certs');
 const days = parsed(
   (text, name) => parseArgument(wholeNumber(1, AUTHORITY_DAYS), text, name),
   'number of days for which the certificates are valid',
@@ -41,7 +41,9 @@ const days = parsed(
  */
 function checkName(name: string): string {
   if (/^\w[\w.@-]{0,63}$/.test(name) && !/^ca\.(crt|key)$/.test(name)) return name;
-  throw badArguments(`expected a name of at most 64 letters, digits and . _ - @, found "${name}"`);
+  throw badArguments(
+    `expected a name of at most 64 characters (letters, digits and . _ - @), found "${name}"`,
+  );
 }
 
 /**
@@ -120,7 +122,8 @@ function formatSettings(own: Issued, all: readonly Issued[]): string {
     `listen-client-urls: https://${formatAddress(isLocal ? host : '0.0.0.0', CLIENT_PORT)}\n`,
     isLocal ? `listen-peer-urls: ${peerUrl}\n` : '',
     `initial-advertise-peer-urls: ${peerUrl}\n`,
-    '# Each host in "join" must exist. When you replace a member, delete its certificate folder.\n',
+    '# Each host in "join" must exist. When you replace a member, ' +
+      "delete the old member's certificate folder.\n",
     `join: "${peers.join()}"\n`,
     peers.length < DEFAULT_VOTERS ? 'voters: 1\n' : '',
   ].join('');
@@ -169,9 +172,9 @@ const create = defineCommand({
   usage: 'certs create [members...]',
   description:
     'Creates certificates for members and clients, and prints their settings. ' +
-    'Also creates a certificate authority, unless --dir has one. Give each member as NAME=HOST, ' +
-    'with any further host names and IP addresses after commas. The other members connect to the ' +
-    'first host. Never replaces a file.',
+    'Also creates a certificate authority, unless --dir already contains one. Specify each ' +
+    'member as NAME=HOST, or as NAME=HOST,HOST,... if it has several host names or IP addresses. ' +
+    'The other members connect to the first host. Existing files are never overwritten.',
   flags: {
     clients: parsed(parseClients, 'comma-separated client names, which are also the user names'),
     dir,
@@ -186,7 +189,8 @@ const create = defineCommand({
     const names = holders.map(({ name }) => name);
     if (names.length === 0) {
       throw badArguments(
-        'name members or clients, for example: raftkv certs create n1=h1 n2=h2 --clients root',
+        'you must name members or clients, for example: ' +
+          'raftkv certs create n1=h1 n2=h2 --clients root',
       );
     }
     for (const [position, name] of names.entries()) {
@@ -194,7 +198,7 @@ const create = defineCommand({
       const folder = join(flags.dir, name);
       if (existsSync(folder)) {
         throw badArguments(
-          `${folder} exists; use \`raftkv certs renew\`, or delete it to get a new key`,
+          `${folder} exists; use \`raftkv certs renew\`, or delete that folder to get a new key`,
         );
       }
     }
@@ -202,7 +206,7 @@ const create = defineCommand({
       await Authority.create(flags.dir);
       note(
         `Created a new authority. Keep ${authorityFiles(flags.dir).key} secret, and back it up: ` +
-          'you need it to renew certificates. No member needs it.',
+          'you need it to renew certificates. The members do not need this file.',
       );
     }
     const authority = await Authority.open(flags.dir);
@@ -218,8 +222,9 @@ const create = defineCommand({
 const renew = defineCommand({
   usage: 'certs renew [names...]',
   description:
-    'Renews the certificates with these names, or all. Keeps the keys, so only tls.crt ' +
-    'changes. NAME=HOST,HOST also replaces the hosts of a member.',
+    'Renews the named certificates, or all certificates if no name is given. Keeps the private ' +
+    'keys, so only tls.crt changes. To replace the hosts of a member as well, give its name as ' +
+    'NAME=HOST,HOST.',
   flags: { dir, days },
   examples: ['raftkv certs renew', 'raftkv certs renew n3=h3,h9  # before n3 moves to h9'],
   async run({ args, flags, globals }) {
@@ -257,8 +262,8 @@ const list = defineCommand({
 const settings = defineCommand({
   usage: 'certs settings <name>',
   description:
-    'Prints the settings for a certificate. For a member, this is a configuration file of ' +
-    '`raftkv server`; for a client, commands for a shell.',
+    'Prints the settings for a certificate. For a member, the output is a configuration file for ' +
+    '`raftkv server`. For a client, the output is a list of shell commands.',
   flags: { dir },
   examples: ['raftkv certs settings n1 > n1.yaml', 'eval "$(raftkv certs settings root)"'],
   async run({ args: [name = ''], flags }) {
@@ -270,8 +275,8 @@ const settings = defineCommand({
 const exportForBrowser = defineCommand({
   usage: 'certs export <name>',
   description:
-    'Exports a certificate with its key for a browser. Writes the PKCS #12 file <name>.p12 ' +
-    'to --dir, and prints its new password.',
+    'Exports a certificate and its key for use in a browser. Writes the PKCS #12 file <name>.p12 ' +
+    'to --dir, and prints the password that was generated for the file.',
   flags: { dir },
   examples: ['raftkv certs export root'],
   async run({ args: [name = ''], flags }) {

@@ -121,9 +121,9 @@ const memberCommands = [
   request({
     usage: 'member add <name>',
     description:
-      'Adds a member to the cluster. Prints the environment variables to start it with. ' +
-      'A learner does not vote until it is promoted. It is the safer choice, because a voting ' +
-      'member that does not start reduces the fault tolerance of the cluster.',
+      'Adds a member to the cluster. Prints the environment variables to start it with. A ' +
+        'learner does not vote until it is promoted. Adding the member as a learner is safer, ' +
+        'because a voting member that does not start reduces the fault tolerance of the cluster.',
     flags: { 'peer-urls': peerUrls, learner: toggle('add the member as a learner') },
     examples: [
       'raftkv member add n4 --peer-urls http://h4:2380 --learner  # then start it, and promote it',
@@ -162,7 +162,7 @@ const memberCommands = [
   }),
   request({
     usage: 'member promote <name or ID>',
-    description: 'Promotes a learner that has caught up with the leader to a voting member',
+    description: 'Promotes a learner to a voting member. The learner must be up to date.',
     examples: ['raftkv member promote n3'],
     method: ClusterService.MemberPromote,
     request: findMember,
@@ -347,7 +347,7 @@ const endpointCommands: readonly Command[] = [
     description:
       'Prints a hash of the keys and their history for each endpoint. ' +
       'Members with the same compaction revision must have the same hash at the same revision.',
-    flags: { cluster, rev: integer('maximum revision to hash; 0: the latest', 0) },
+    flags: { cluster, rev: integer('maximum revision to hash; 0 means the latest', 0) },
     examples: [
       'raftkv endpoint hashkv --cluster --rev 1200 -w table  # compares all members at a revision',
     ],
@@ -391,7 +391,8 @@ const maintenanceCommands: readonly Command[] = [
   defineCommand({
     usage: 'alarm disarm',
     description:
-      'Disarms all alarms. Replace a corrupt member first. NOSPACE usually clears by itself.',
+      'Disarms all alarms. If there is a CORRUPT alarm, replace the corrupt member first. A ' +
+        'NOSPACE alarm usually clears by itself.',
     examples: ['raftkv alarm disarm'],
     run: ({ globals }) =>
       withClient(globals, async (client) => {
@@ -411,11 +412,11 @@ const maintenanceCommands: readonly Command[] = [
     usage: 'defrag',
     description:
       'Defragments the storage of the endpoints in --endpoints. ' +
-      'Members free most space by themselves after a compaction; this frees the rest. ' +
+      'Members free most space by themselves after a compaction; this command frees the rest. ' +
       'Endpoints are defragmented one after the other, and continue to serve requests.',
     flags: { cluster },
     examples: [
-      'raftkv defrag --cluster --command-timeout 60s  # the whole cluster, with a lot of data',
+      'raftkv defrag --cluster --command-timeout 60s  # allows more time for a large database',
     ],
     hasTable: true,
     async run(call) {

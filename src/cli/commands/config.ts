@@ -12,10 +12,10 @@ const installation = () => import('../installation.js');
 const check = defineCommand({
   usage: 'config check [file]',
   description:
-    'Validates the configuration of `raftkv server` without starting a member. Reads the file, ' +
-    'environment variables, flags, ' +
-    'certificates and keys. Writes, reads and removes a small file in --backup-dir. ' +
-    'Accepts all flags of `raftkv server`.',
+    'Validates the configuration of `raftkv server` without starting a member. Reads the ' +
+    'configuration file, environment variables, flags, certificates and keys. To test access to ' +
+    '--backup-dir, it writes, reads and removes a small file there. Accepts all flags of ' +
+    '`raftkv server`.',
   flags: { 'skip-backups': toggle('do not test access to --backup-dir') },
   examples: [
     'raftkv config check /etc/raftkv/n1.yaml  # before a restart',
@@ -52,7 +52,7 @@ const print = defineCommand({
   description:
     'Prints the value and the source of every option of `raftkv server`. A source is a flag, ' +
     'an environment variable, a line of the ' +
-    'file, or the default. The output is a valid configuration file. ' +
+    'configuration file, or the default. The output is a valid configuration file. ' +
     'Accepts all flags of `raftkv server`.',
   flags: { changed: toggle('show only options that are set') },
   examples: [
@@ -78,11 +78,11 @@ function yamlLine({ flag, value, source }: EffectiveOption): string {
 const doctor = defineCommand({
   usage: 'doctor [file]',
   description:
-    'Checks an installation for problems and suggests how to fix them. ' +
-    'Checks the cluster at --endpoints and, with the options of a member, its ' +
-    'configuration, certificates, data directory, disk, backups, ports and peers. ' +
-    'Accepts all flags of `raftkv server`. Writes a small ' +
-    'temporary file to measure the disk. Exits with code 1 if it finds an error.',
+    'Checks an installation for problems and suggests how to fix them. Checks the cluster at ' +
+    "--endpoints. If you give the options of a member, it also checks that member's " +
+    'configuration, certificates, data directory, disk, backups, ports and peers. Accepts all ' +
+    'flags of `raftkv server`. Writes a small temporary file to measure the speed of the disk. ' +
+    'Exits with code 1 if it finds an error.',
   examples: [
     'raftkv doctor',
     'raftkv doctor /etc/raftkv/n1.yaml  # also checks the member with this configuration',

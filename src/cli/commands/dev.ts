@@ -75,7 +75,8 @@ async function prepare(
       await requireFreePort('127.0.0.1', port).catch(() => {
         const other = 'raftkv dev --base-port 23790 --data-dir .raftkv-dev2';
         throw commandError(
-          `port ${port} is in use, perhaps by another raftkv dev; to run another cluster: ${other}`,
+          `port ${port} is in use, perhaps by another raftkv dev process; ` +
+            `to run another cluster, use: ${other}`,
         );
       });
     }
@@ -165,7 +166,7 @@ async function untilReady(children: readonly Child[], interrupted: AbortSignal):
     if (exited) {
       throw commandError(
         `${exited.name} did not start: ${readStartError(exited)}; ` +
-          'if old data is the cause, --fresh deletes it',
+          'if data from an earlier run is the cause, add --fresh to delete that data',
       );
     }
     const metrics = await Promise.all(children.map(readMetrics));
@@ -201,17 +202,17 @@ async function watchLeader(
 export const dev = defineCommand({
   usage: 'dev',
   description:
-    'Runs a cluster on this machine for development. Each member is a separate process. ' +
-    'Ctrl-C stops all members. After a kill -9 of this command the members continue to run; ' +
-    'stop them by the process IDs that it has printed.',
+    'Runs a cluster on this machine for development. Each member is a separate process. Ctrl-C ' +
+    'stops all members. If you stop this command with kill -9, the members continue to run; to ' +
+    'stop them, use the process IDs that the command printed at startup.',
   flags: {
     members: integer('number of members', 3),
     'data-dir': value('directory for data and logs', '.raftkv-dev'),
     fresh: toggle('delete the data of earlier runs first'),
     restore: value('start with the data in this unencrypted backup file'),
     'base-port': integer(
-      'client port of n1; each further member adds 10, and peer ports are one higher; ' +
-        '0: use 2379, 22379 and 32379',
+      'client port of n1; the port increases by 10 for each additional member, and each peer ' +
+        'port is the client port plus 1; 0 selects the client ports 2379, 22379 and 32379',
       0,
     ),
   },
@@ -268,7 +269,7 @@ function welcome(
   const endpoints = children.map(({ clientPort }) => `127.0.0.1:${clientPort}`);
   return [
     `${counted(children.length, 'member')} in ${directory} ` +
-      '(Ctrl-C stops the cluster and keeps the data; --fresh deletes it)',
+      '(Ctrl-C stops the cluster and keeps the data; to delete the data, start with --fresh)',
     ...children.map(
       ({ name, server, logFile }, at) =>
         `  ${name}  http://${endpoints[at]}  pid ${server.pid}  log ${logFile}`,

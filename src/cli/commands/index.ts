@@ -20,9 +20,9 @@ const server = defineCommand({
   usage: 'server',
   description:
     'Runs a member of a cluster. Without flags, it starts a single-member cluster on ' +
-    'localhost:2379. Every flag can also be an environment variable (RAFTKV_NAME for --name) or ' +
-    'a key in the YAML or JSON file of --config-file. Flags override variables, which override ' +
-    'the file.',
+    'localhost:2379. Every flag can also be set as an environment variable (RAFTKV_NAME for ' +
+    '--name) or as a key in the YAML or JSON file that --config-file specifies. Flags override ' +
+    'environment variables, which override the file.',
   examples: [
     'raftkv server --config-file config/n1.yaml',
     'raftkv server --join raftkv-peers:2380 --peer-secret-file /run/secret',

@@ -61,16 +61,16 @@ function sortFlag<Value>(
 
 export const getFlags = {
   ...rangeFlags,
-  limit: integer('maximum number of results; 0: no limit', 0),
-  rev: integer('read at this revision; 0: the latest', 0),
+  limit: integer('maximum number of results; 0 means no limit', 0),
+  rev: integer('read at this revision; 0 means the latest', 0),
   order: { ...sortFlag(SortOrder, 'order of results'), choices: ['ASCEND', 'DESCEND'] },
   'sort-by': {
     ...sortFlag(SortTarget, 'sort target'),
     choices: ['CREATE', 'KEY', 'MODIFY', 'VALUE', 'VERSION'],
   },
   'keys-only': toggle('get only the keys'),
-  'count-only': toggle('get only the number of keys, with -w json or -w fields'),
-  'print-value-only': toggle('print only the values, with -w simple'),
+  'count-only': toggle('get only the number of keys; requires -w json or -w fields'),
+  'print-value-only': toggle('print only the values; requires -w simple'),
   consistency,
   'min-create-rev': integer('minimum create revision', 0),
   'max-create-rev': integer('maximum create revision', 0),
@@ -155,8 +155,8 @@ const get = defineCommand({
 export const putFlags = {
   lease: parsed(parseLeaseId, 'ID of the lease to attach to the key, in hexadecimal', '0'),
   'prev-kv': toggle('return the previous key-value pair'),
-  'ignore-value': toggle('update the key with its current value'),
-  'ignore-lease': toggle('update the key with its current lease'),
+  'ignore-value': toggle('update the key but keep its current value'),
+  'ignore-lease': toggle('update the key but keep its current lease'),
 };
 
 /**
@@ -172,7 +172,9 @@ export async function putRequest(
   const value = readsValue ? await buffer(stdin) : Buffer.from(text ?? '');
   const hasValue = text !== undefined || value.length > 0;
   if (ignoreValue ? hasValue : !hasValue) {
-    throw badArguments('put needs a value as an argument or on stdin, or else --ignore-value');
+    throw badArguments(
+      'put needs a value (as an argument or on stdin) or --ignore-value, but not both',
+    );
   }
   return {
     key: keyOf(key),
@@ -191,13 +193,13 @@ export function formatPut({ prevKv }: PutResponse, globals: Globals): Output {
 const put = request({
   usage: 'put <key> [value]',
   description:
-    'Puts the given key into the store. Reads the value from stdin when it is not an argument. ' +
-    'Put a key or value that begins with "-" after "--".',
+    'Puts the given key into the store. If no value is given as an argument, reads the value ' +
+    'from stdin. If the key or the value begins with "-", write "--" before it.',
   flags: {
     ...putFlags,
     ttl: parsed(
       (text, name) => (text === '' ? null : parseTtlSeconds(text, name)),
-      'delete the key after this time, such as 30s; a number means seconds',
+      'delete the key after this time, such as 30s; the default unit is seconds',
     ),
   },
   examples: [
@@ -244,7 +246,7 @@ const del = request({
   examples: [
     'raftkv del greeting',
     'raftkv del --prefix jobs/  # everything below jobs/',
-    'raftkv del --range job1 job5  # job1 to job4, and all keys between them',
+    'raftkv del --range job1 job5  # all keys from job1 up to, but not including, job5',
     'raftkv del --from-key ""  # everything',
   ],
   method: KVService.DeleteRange,
@@ -254,8 +256,8 @@ const del = request({
       // Wait before deleting, as etcdctl does. A user who meant to delete two separate keys, and
       // not the range between them, then has time to interrupt the command.
       note(
-        `deleting all keys from ${call.args.join(' up to, but not including, ')} in two ` +
-          'seconds; --range avoids the delay',
+        `in two seconds, all keys from ${call.args.join(' up to, but not including, ')} ` +
+          'will be deleted; use --range to skip this delay',
       );
       await sleep(2_000);
     }
@@ -293,7 +295,7 @@ export const keyCommands: readonly Command[] = [
   del,
   compaction(
     'compact',
-    'Compacts the history before a revision, or before the current one with `now`. ' +
+    'Compacts the history before a revision. Specify `now` to use the current revision. ' +
       'The current values are kept.',
   ),
   compaction('compaction', 'The same as compact'),

@@ -24,11 +24,11 @@ const flat = (header: ResponseHeader, fields: object) => ({
 const grant = request({
   usage: 'lease grant <ttl>',
   description:
-    'Creates a lease with a time to live in seconds, or a duration such as 5m. ' +
-    'Its keys are deleted when the lease expires.',
+    'Creates a lease with the given time to live. Give the time as a number of seconds or as a ' +
+    'duration such as 5m. When the lease expires, its keys are deleted.',
   examples: [
-    'raftkv lease grant 60  # prints its ID',
-    'raftkv put --lease 694d5765fc71500b job running  # attaches a key to it',
+    'raftkv lease grant 60  # prints the lease ID',
+    'raftkv put --lease 694d5765fc71500b job running  # attaches a key to the lease',
   ],
   method: LeaseService.LeaseGrant,
   request: ({ args }) => ({
@@ -49,7 +49,7 @@ const revoke = request({
 
 const timeToLive = request({
   usage: 'lease timetolive <leaseID>',
-  description: 'Shows the granted and the remaining time of a lease',
+  description: 'Shows the granted TTL and the remaining TTL of a lease',
   flags: { keys: toggle('also list the keys of the lease') },
   examples: ['raftkv lease timetolive --keys 694d5765fc71500b  # with its keys'],
   method: LeaseService.LeaseTimeToLive,
@@ -126,7 +126,7 @@ const RETRY_MS = 500;
 
 const keepAlive = defineCommand({
   usage: 'lease keep-alive <leaseID>',
-  description: 'Keeps a lease alive until it expires or is revoked',
+  description: 'Renews a lease continuously. Exits if the lease expires or is revoked.',
   flags: { once: toggle('renew the lease once and exit') },
   examples: [
     'raftkv lease keep-alive 694d5765fc71500b',

@@ -63,26 +63,24 @@ async function printOwner(client: ClusterClient, name: string, globals: Globals)
 export const lock = defineCommand({
   usage: 'lock <name> [command arg...]',
   description:
-    'Acquires a named lock and runs a command while holding it. ' +
-    'Exits with the exit code of the command. Without a command, ' +
-    'prints the key of the lock and holds it until it is interrupted. ' +
-    'The command has the environment variables ' +
-    'ETCD_LOCK_KEY and ETCD_LOCK_REV; the revision increases with each holder. ' +
-    'When the lock is lost or at risk, the ' +
-    'command gets SIGTERM, and SIGKILL after a twelfth of the TTL; ' +
-    `the exit code is then ${ExitCode.lockLost}. After a kill -9 of raftkv, the ` +
-    'command continues to run while another client can acquire the lock. To be safe, ' +
-    'the resource should reject an ' +
-    'ETCD_LOCK_REV lower than the highest it has seen.',
+    'Acquires a named lock and runs a command while holding it. Exits with the exit code of the ' +
+    'command. Without a command, raftkv prints the key of the lock and holds the lock until you ' +
+    'interrupt it. The command receives the environment variables ETCD_LOCK_KEY and ' +
+    'ETCD_LOCK_REV; the revision increases with each new holder. When the lock is lost or at ' +
+    'risk, the command gets SIGTERM, followed by SIGKILL after a twelfth of the TTL; the exit ' +
+    `code is then ${ExitCode.lockLost}. If raftkv is stopped with kill -9, the command continues ` +
+    'to run, even though another client can acquire the lock. To be safe, the resource that the ' +
+    'lock protects should reject any ETCD_LOCK_REV that is lower than the highest one it has ' +
+    'seen.',
   flags: {
     ttl: parsed(
       parseTtlSeconds,
-      'release the lock of a crashed holder after this time; a number means seconds',
+      'release the lock of a crashed holder after this time; the default unit is seconds',
       '10s',
     ),
   },
   examples: [
-    'raftkv lock locks/nightly ./backup.sh --full  # only one runs at a time in the cluster',
+    'raftkv lock locks/nightly ./backup.sh --full  # only one backup runs at a time',
     'raftkv lock --ttl 30s locks/deploy  # holds the lock until Ctrl-C',
   ],
   maxOwnArgs: 2,
@@ -129,17 +127,18 @@ export const lock = defineCommand({
 export const holder = defineCommand({
   usage: 'holder <name>',
   description:
-    'Shows the holder of a lock, an election, a `once`, a job or an assignment. ' +
-    'For a job the name is JOB/TICK, and for an assignment it is ASSIGNMENT/ITEM. ' +
-    "Prints the holder's host, process ID, start time, fencing token and lease. " +
-    'For etcd clients, only the token and the lease are known. Fails if there is no holder.',
+    'Shows the holder of a lock, an election, a `once` call, a job or an assignment. For a job, ' +
+    'the name is JOB/TICK, where TICK is the scheduled time of the run. For an assignment, the ' +
+    "name is ASSIGNMENT/ITEM. Prints the holder's host, process ID, start time, fencing token " +
+    'and lease. If the holder is an etcd client, only the token and the lease are known. Fails ' +
+    'if there is no holder.',
   examples: ['raftkv holder locks/nightly', 'raftkv holder main -w json'],
   async run({ args: [name = ''], globals }) {
     const found = await withCoordinator(globals, (coordinator) => coordinator.holder(name));
     if (found === undefined) {
       throw commandError(
-        `nobody holds ${name}. If it is a job or an assignment, ask for ${name}/TICK ` +
-          `(a time such as 2030-01-31T03:00:00.000Z) or ${name}/ITEM`,
+        `nobody holds ${name}. For a job, use the name ${name}/TICK, where TICK is a time ` +
+          `such as 2030-01-31T03:00:00.000Z. For an assignment, use ${name}/ITEM`,
       );
     }
     const { host, pid, since, token, lease } = found;
@@ -168,7 +167,7 @@ export const elect = defineCommand({
     listen: { ...toggle('observe the election'), alias: 'l' },
     ttl: parsed(
       parseTtlSeconds,
-      'end the leadership of a crashed leader after this time; a number means seconds',
+      'end the leadership of a crashed leader after this time; the default unit is seconds',
       '60s',
     ),
   },
@@ -179,7 +178,7 @@ export const elect = defineCommand({
   ],
   async run({ args: [name = '', proposal], flags, globals }) {
     if (flags.listen ? proposal !== undefined : proposal === undefined) {
-      throw badArguments('elect takes either a proposal, to campaign, or -l, to observe');
+      throw badArguments('elect takes either a proposal (to campaign) or -l (to observe)');
     }
     const interrupted = interruption();
     const takePart = async (coordinator: Coordinator, client: ClusterClient) => {

@@ -54,7 +54,7 @@ export function planReplacement(
     reject(
       `no member has the ID ${formatId(failedId)}, but ` +
         `${stopped.map((member) => `${member.name} (${formatId(member.id)})`).join()} ` +
-        'does not answer; check the ID',
+        'does not answer; check that you gave the ID of the failed member',
     );
   }
   const taken = others.find(
@@ -152,7 +152,9 @@ export const replaceMember = defineCommand({
         } catch (thrown) {
           if (!hasReason(thrown, 'UNHEALTHY_CLUSTER', 'LEARNER_NOT_READY')) throw thrown;
         }
-        if (performance.now() > deadline) throw commandError(`${problem} within --wait`);
+        if (performance.now() > deadline) {
+          throw commandError(`${problem} within the time set by --wait`);
+        }
         await sleep(POLL_MS, undefined, { signal });
       }
     };
@@ -177,13 +179,13 @@ export const replaceMember = defineCommand({
             'has been added as a learner. ' +
             'Start it with an empty data directory and these settings:';
           await report('added', ID, `${advice}\n\n${settingLines(environment)}`, { environment });
-          await until('the new member has not started', async () =>
+          await until('the new member did not start', async () =>
             (await list()).find((member) => member.ID === ID && member.name !== ''),
           );
           await report('started', ID, `has started as ${name} and is receiving the data`);
         }
         if (steps.includes('promote')) {
-          await until('the new member has not caught up', () =>
+          await until('the new member did not catch up', () =>
             client.call(ClusterService.MemberPromote, { ID }),
           );
           await report('promoted', ID, 'has caught up and is a voting member now');

@@ -14,12 +14,13 @@ export const repair = defineCommand({
   usage: 'repair',
   description:
     'Repairs a cluster that has permanently lost its majority. The remaining member with the ' +
-    'most data becomes a new cluster, which can lose the latest writes. The command explains ' +
-    'the consequences and asks for confirmation. It refuses while a majority of voters answers.',
+    'most data forms a new cluster. The latest writes may be lost. The command explains the ' +
+    'consequences and asks for confirmation. It refuses to run if a majority of the voters is ' +
+    'reachable.',
   flags: { yes: toggle('do not ask for confirmation') },
   unreachableAdvice:
     'set --endpoints to a member that has data. ' +
-    'For the member of an application, use --embedded or --data-dir',
+    'For a member that is embedded in an application, use --embedded or --data-dir',
   examples: ['raftkv repair --endpoints 10.0.0.1:2379', 'raftkv repair --embedded --yes'],
   async run({ flags, globals }) {
     const { auth } = globals;
@@ -54,7 +55,7 @@ async function repairWith(client: Client, login: RepairLogin, isConfirmed: boole
   if (!isConfirmed) await confirm('repair the cluster', 'nothing was repaired');
   const { clusterId, revision } = await executeRepair(client, login, plan);
   const next = plan.isSelfManaged
-    ? 'The other replicas join it by themselves.'
+    ? 'The other replicas will join the new cluster automatically.'
     : 'Add each further member with `raftkv member add --learner`, start it with an empty data ' +
       'directory, and run `raftkv member promote`.';
   await writeOut([
@@ -76,16 +77,16 @@ function describeConsequences(plan: RepairResponse): string {
       : []),
     '',
     '- Writes that only the missing voters have stored are lost, even acknowledged ones.',
-    '- If these writes include a lock, it can be granted again while its owner still uses it.',
+    '- If a lost write acquired a lock, the lock can be granted again while it is still in use.',
     '  New fencing tokens are higher than the old ones. Watches end with a compaction error.',
-    '- If the missing voters are only cut off, they may still serve their clients.',
+    '- If the missing voters are only partitioned, they may still be serving their clients.',
     `  Stop them first: all writes that they accept are lost once they reconnect to ${name}.`,
     `- All other members ${fate}.`,
   ];
   if (outdated.length > 0) {
     lines.push(
-      '  Members on release 0.2.0 do not do this, ' +
-        `and can cause a split brain: ${outdated.join(', ')}.`,
+      '  The following members run release 0.2.0, which does not do this, ' +
+        `so they can cause a split brain: ${outdated.join(', ')}.`,
       '  Stop these members, and upgrade them before you start them again.',
     );
   }

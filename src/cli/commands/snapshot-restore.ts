@@ -59,8 +59,9 @@ export async function restoreRunning(location: string, options: RunningRestore):
     const isEncrypted = members.some(({ status }) => status?.backups?.isEncrypted);
     if (isEncrypted && options.keyPath === '' && options.saveTo === '') {
       throw commandError(
-        `nothing was restored: the cluster encrypts its backups, but ${saveTo} would receive the ` +
-          'current state without encryption; give --backup-key-file, or a safe place in --save-to',
+        'nothing was restored: the cluster encrypts its backups, but its current state would be ' +
+          `saved to ${saveTo} without encryption; specify --backup-key-file, ` +
+          'or use --save-to to choose a safe location',
       );
     }
     const hasBackups = members.some(({ status }) => status?.backups);
@@ -97,7 +98,8 @@ export async function cancelRunning(client: Client): Promise<void> {
       throw thrown;
     }
     throw commandError(
-      'too late: the backup was restored; to undo that, restore the file named before-restore-*',
+      'it is too late to cancel, because the backup has already been restored; ' +
+        'to undo the restore, restore the file named before-restore-*',
     );
   }
   await writeLine('The restore was cancelled, and writes are accepted again.');
@@ -132,19 +134,21 @@ async function describeConsequences(
     `${backup.location} has ${counted(backup.keys, 'key')} and ` +
       `${counted(backup.users, 'user')}, at revision ${backup.revision}.`,
     '',
-    '- The backup replaces all keys, leases, users and roles. All later changes are lost.',
+    '- The backup replaces all keys, leases, users and roles. Changes made after it are lost.',
     `- The current state is first saved at ${saveTo}.`,
     '- Writes are refused until the restore ends.',
-    '- All client leases and locks end. A lock can be granted again while its owner still',
-    '  uses it. New fencing tokens are higher than the old ones. Watches and other streams end.',
+    '- All client leases and locks end. A lock can be granted again while its previous owner',
+    '  still uses it. New fencing tokens are higher than the old ones.',
+    '- All watches and other streams are closed.',
   ];
   if (enabled) {
     lines.push(
-      '- Authentication stays enabled, and the users who now have the root role do not change.',
-      '  All other users get their old passwords and roles back, even deleted administrators.',
+      '- Authentication stays enabled, and current users with the root role are kept unchanged.',
+      '  All other users, including deleted administrators, are restored from the backup',
+      '  with their old passwords and roles.',
     );
   } else if (backup.isAuthEnabled) {
-    lines.push('- The backup enables authentication. You then need one of its users.');
+    lines.push('- The backup enables authentication. You must then log in as one of its users.');
   }
   if (silent.length > 0) {
     lines.push(
@@ -195,7 +199,7 @@ async function execute(
   } catch (thrown) {
     const outcome =
       isFinishing && !isRefusal(thrown)
-        ? 'the backup may have been restored, see `raftkv status`'
+        ? 'the backup may have been restored (see `raftkv status`)'
         : 'nothing was restored';
     const reason = signal.aborted ? 'interrupted' : describeError(thrown, options.globals);
     throw commandError(`${outcome}: ${reason}`);
@@ -220,8 +224,8 @@ async function reportFirstBackup(client: Client, revision: number | null, signal
     await clock.sleep(BACKUP_POLL_MS, signal);
   }
   note(
-    'warning: until `raftkv status` shows a good backup, losing all disks would bring back the ' +
-      'data from before this restore',
+    'warning: until `raftkv status` shows a good backup, a cluster that loses all its disks ' +
+      'would recover the data from before this restore',
   );
 }
 
@@ -243,8 +247,8 @@ async function saveCurrentState(id: bigint, options: RunningRestore, signal: Abo
 function describeError(thrown: unknown, globals: Globals): string {
   if (thrown instanceof ClientError && thrown.message.includes('not capable')) {
     return (
-      'a member has never started, or last ran 0.2.0, ' +
-      'so it may not support a restore; start or remove it'
+      'a member has never started, or last ran version 0.2.0, ' +
+      'so it may not support a restore; start or remove that member'
     );
   }
   return (explain(thrown, globals) ?? asError(thrown)).message;

@@ -26,16 +26,16 @@ const FULL_PIPE_WAIT_MS = 1;
 export const save = defineCommand({
   usage: 'snapshot save <location>',
   description:
-    'Saves a snapshot to a file, to s3://BUCKET/KEY, or with - to standard output. ' +
-    'In a folder or in s3://BUCKET/PREFIX/, the file is named like a scheduled backup, and is ' +
-    'treated as one. A snapshot contains the keys with their history, leases, users and roles. ' +
+    'Saves a snapshot to a file, to s3://BUCKET/KEY, or to standard output (-). ' +
+    'If the location is a folder or s3://BUCKET/PREFIX/, the file is named and treated like a ' +
+    'scheduled backup. A snapshot contains the keys (with history), leases, users and roles. ' +
     'With several endpoints, the command uses the one with the latest data. ' +
     'The file appears only after it is complete, verified and synced to disk.',
   flags: {
     'data-dir': value(
-      'save the data directory of a stopped member instead, even if its log is damaged',
+      'take the snapshot from the data directory of a stopped member, even if its log is damaged',
     ),
-    'wal-dir': value('with --data-dir: the separate directory of its Raft log'),
+    'wal-dir': value('with --data-dir: the directory of the Raft log, if it is separate'),
     'backup-key-file': keyFile,
   },
   examples: [
@@ -128,7 +128,7 @@ async function requireUnencryptedBackups(globals: Globals, folder: string): Prom
   if (!answer?.members.some(({ status }) => status?.backups?.isEncrypted)) return;
   throw commandError(
     `nothing was saved: the cluster encrypts its backups, and an unencrypted one in ` +
-      `${folder} could block a restore; give --backup-key-file, or name a file in another folder`,
+      `${folder} could block a restore; pass --backup-key-file, or save to a file elsewhere`,
   );
 }
 

@@ -26,8 +26,8 @@ const list = defineCommand({
   usage: 'snapshot list <location>',
   description:
     'Lists the backups in a folder or in s3://BUCKET/PREFIX/, ordered by revision. A restore ' +
-    'uses the one that is marked as newest. If several are marked, it waits until you choose ' +
-    'one. The command reads only the file names, and does not verify the backups.',
+    'uses the one that is marked as newest. If several are marked, you must choose which ' +
+    'one to restore. The command reads only the file names, and does not verify the backups.',
   examples: ['raftkv snapshot list s3://my-bucket/raftkv/ -w table'],
   hasTable: true,
   async run({ args: [location = ''], globals }) {
@@ -57,7 +57,7 @@ const list = defineCommand({
 const status = defineCommand({
   usage: 'snapshot status <location>',
   description:
-    'Verifies a snapshot file of raftkv or etcd. Prints its hash, its last revision, ' +
+    'Verifies a raftkv or etcd snapshot file. Prints its hash, its last revision, ' +
     'its key count and its size. ' +
     'Given a folder or s3://BUCKET/PREFIX/, it uses the newest backup.',
   flags: { 'skip-hash-check': skipHashCheck, 'backup-key-file': keyFileOrVariable },
@@ -83,7 +83,7 @@ const status = defineCommand({
 
 /** If any of these flags is given, `snapshot restore` creates a data directory. */
 const directoryFlags = {
-  'data-dir': value('path to the data directory to create; default with --name: <name>.raftkv'),
+  'data-dir': value('path to the data directory to create; default: <name>.raftkv'),
   'wal-dir': value('path to a separate directory for the Raft log; default: in --data-dir'),
   name: value('name of the member', 'default'),
   'initial-cluster': value(
@@ -102,12 +102,13 @@ const restore = defineCommand({
     'Replaces the data of the running cluster with a snapshot. The snapshot can be from raftkv ' +
     'or etcd, in a file or at s3://BUCKET/KEY. Given a folder or s3://BUCKET/PREFIX/, the ' +
     'command uses the newest backup. It shows what will be lost, asks for confirmation, and ' +
-    'saves the current state first. With --data-dir or another member flag, it creates a data ' +
-    'directory instead, as etcdutl does. In that case, run it for each member of the new ' +
-    'cluster, with the same file and --initial-cluster.',
+    'saves the current state first. With --data-dir or any flag listed after it, the command ' +
+    'creates a data directory instead, as etcdutl does. In that case, run it for each member of ' +
+    'the new cluster, with the same file and --initial-cluster.',
   unreachableAdvice:
     'set --endpoints to the running cluster. ' +
-    'If there is none, use `raftkv server --restore-from`, or add --data-dir',
+    'If no cluster is running, use `raftkv server --restore-from`, ' +
+    'or add --data-dir to create a data directory',
   flags: {
     yes: toggle('do not ask for confirmation'),
     'save-to': value('where to save the current state; default: next to the snapshot'),
@@ -140,7 +141,7 @@ const restore = defineCommand({
     const bumpRevision = flags['bump-revision'];
     if (flags['mark-compacted'] ? bumpRevision <= 0 : bumpRevision !== 0) {
       throw badArguments(
-        '--bump-revision needs a positive number and --mark-compacted; use both flags or neither',
+        '--bump-revision must be positive and requires --mark-compacted; use both flags or neither',
       );
     }
     const members = parseInitialCluster(flags['initial-cluster']);
@@ -150,15 +151,15 @@ const restore = defineCommand({
     const own = members.find((member) => member.name === name);
     if (!own || !hasSameUrls(own.peerURLs, urls)) {
       throw commandError(
-        `--initial-cluster has no ${name}=${urls.join()}, ` +
-          'which --name and --initial-advertise-peer-urls require',
+        `--initial-cluster must contain ${name}=${urls.join()} ` +
+          'to match --name and --initial-advertise-peer-urls',
       );
     }
     const { restoreBackup } = await backups();
     const { store, name: fileName } = await openLocation(backup, flags['backup-key-file']);
     if (fileName === null) {
       throw badArguments(
-        'all members must restore the same file, so name a file instead of a folder; ' +
+        'all members must restore the same file, so specify a file instead of a folder; ' +
           `see raftkv snapshot list ${backup}`,
       );
     }
@@ -178,7 +179,7 @@ const restore = defineCommand({
         }),
       );
     });
-    note(`restored ${backup}, revision ${revision}, as member ${name} in ${dataDir}`);
+    note(`restored ${backup} (revision ${revision}) into ${dataDir} for member ${name}`);
   },
 });
 

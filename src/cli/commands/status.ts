@@ -85,7 +85,7 @@ export const status = defineCommand({
     'Shows the members of the cluster, how many failures it tolerates, ' +
     'whether it survives the loss of each zone, and the age of its last good backup. ' +
     'One endpoint is sufficient. Exits with code 6 if the cluster is degraded, ' +
-    'and with 5 if it cannot commit or rejects writes.',
+    'and with code 5 if it rejects writes or cannot commit them.',
   examples: ['raftkv status', 'raftkv status -w json'],
   async run({ globals }) {
     const { members: views, wantedVoters, verdict } = await viewCluster(globals);

@@ -35,12 +35,12 @@ export const txn = request({
     'Processes all the requests in one transaction. Reads three lists from stdin, ' +
     'each terminated by an empty line: compares, requests to ' +
     'execute if all compares succeed, and requests to execute otherwise. ' +
-    'A compare is a line such as mod("key") > "0", with create, mod, ' +
-    'version, value or lease, and =, !=, < or >. Double-quoted strings use JSON escapes.',
+    'A compare is a line such as mod("key") > "0". Its target is create, mod, version, ' +
+    'value or lease, and its operator is =, !=, < or >. Double-quoted strings use JSON escapes.',
   flags: { interactive: { ...toggle('prompt for each list'), alias: 'i' } },
   examples: [
     `printf 'version("lock") = "0"\\n\\nput lock me\\n\\nget lock\\n\\n' | raftkv txn  # ` +
-      'creates lock, or shows its owner',
+      'creates the key "lock", or shows its owner if it exists',
   ],
   method: KVService.Txn,
   async request({ flags }) {

@@ -69,12 +69,12 @@ export const watch = defineCommand({
   usage: 'watch [key] [range_end] [-- command arg...]',
   description:
     'Watches events on a key, a range [key, range_end) or a prefix. ' +
-    'Continues when members fail. With a command, runs it for each event with the environment ' +
-    'variables ETCD_WATCH_EVENT_TYPE, ETCD_WATCH_KEY, ETCD_WATCH_VALUE (quoted like Go ' +
-    'strings) and ETCD_WATCH_REVISION. The watch ends when the command fails.',
+    'The watch continues when members fail. If you give a command, it runs for each event with ' +
+    'the environment variables ETCD_WATCH_EVENT_TYPE, ETCD_WATCH_KEY, ETCD_WATCH_VALUE (quoted ' +
+    'like Go strings) and ETCD_WATCH_REVISION. The watch ends if the command fails.',
   flags: {
     prefix: toggle('watch all keys with the prefix <key>'),
-    rev: integer('first revision to watch; 0: the next one', 0),
+    rev: integer('first revision to watch; 0 starts at the next revision', 0),
     'prev-kv': toggle('include the previous key-value pair in each event'),
     'progress-notify': toggle('print progress notifications'),
   },

@@ -39,31 +39,33 @@ export const limits = {
     defaultText: '0s',
     help:
       'Minimum interval between the pings of a client. A client that pings more often is ' +
-      'disconnected. 0s: no limit.',
+      'disconnected. 0s disables the limit.',
   },
   grpcKeepaliveIntervalMs: {
     kind: duration(0, DAY),
     defaultText: '30s',
-    help: 'Interval at which the server pings idle client connections. 0s: never.',
+    help: 'Interval at which the server pings idle client connections. 0s disables the pings.',
   },
   grpcKeepaliveTimeoutMs: {
     kind: duration(0, DAY),
     defaultText: '10s',
-    help: 'Time to wait for the response to a ping before the connection is closed. 0s: no limit.',
+    help:
+      'Time to wait for the response to a ping before the connection is closed. 0s disables the ' +
+      'timeout.',
   },
   watchProgressNotifyIntervalMs: {
     kind: duration(0, DAY),
     defaultText: '10m',
     help:
-      'Interval of progress notifications for watches that request them and have no events. ' +
-      `At least ${MIN_PROGRESS_INTERVAL_MS}ms; 0s: the default.`,
+      'Interval of progress notifications for watches that request them and have no events. The ' +
+      `minimum is ${MIN_PROGRESS_INTERVAL_MS}ms. 0s selects the default.`,
   },
   shutdownGraceMs: {
     kind: duration(0, 600_000),
     defaultText: '10s',
     help:
-      'Time for requests in progress to finish during a graceful shutdown. Keep it shorter than ' +
-      'the time after which your service manager kills the process.',
+      'Time allowed for requests in progress to finish during a graceful shutdown. Keep it ' +
+      'shorter than the time after which your service manager kills the process.',
   },
 } satisfies Definitions;
 
@@ -80,8 +82,8 @@ export const http = {
   listenClientHttpUrls: {
     kind: optionalUrls,
     help:
-      'URLs to listen on for HTTP clients (JSON gateway, metrics, health). If this is set, ' +
-      '--listen-client-urls serve only gRPC.',
+      'URLs to listen on for HTTP clients (JSON gateway, metrics, health). If this is set, the ' +
+      'URLs in --listen-client-urls serve only gRPC.',
   },
   enableGrpcGateway: {
     kind: boolean,
@@ -93,18 +95,18 @@ export const http = {
     defaultText: 'on',
     help:
       'Serve the web console at /console. Users log in with their usual credentials. With ' +
-      '"read-only", the console does not offer any changes.',
+      '"read-only", the console cannot be used to make changes.',
   },
   cors: {
     kind: list,
     help:
-      'Origins, besides the member itself, ' +
-      'whose web pages may send HTTP requests; "*" allows all.',
+      'Origins whose web pages may send HTTP requests to this member, in addition to the origin ' +
+      'of the member itself. "*" allows all origins.',
   },
   hostWhitelist: {
     kind: list,
     help:
       'Host names that web browsers may use to reach this member without TLS, in addition to the ' +
-      'names in its URLs; "*" accepts any. Prevents DNS rebinding.',
+      'names in its URLs. "*" allows all names. This check prevents DNS rebinding.',
   },
 } satisfies Definitions;

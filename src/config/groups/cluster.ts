@@ -33,12 +33,14 @@ export const member = {
   },
   walDir: {
     kind: file,
-    help: 'Path to a separate directory for the Raft log, on a faster disk.',
+    help: 'Path to a separate directory for the Raft log, for example on a faster disk.',
   },
   listenPeerUrls: {
     kind: urls,
     defaultText: 'http://localhost:2380',
-    help: 'URLs to listen on for peer traffic, such as http://0.0.0.0:2380 for IPv4 and IPv6.',
+    help:
+      'URLs to listen on for peer traffic, such as http://0.0.0.0:2380. The address 0.0.0.0 ' +
+      'covers both IPv4 and IPv6.',
   },
   listenClientUrls: {
     kind: urls,
@@ -54,28 +56,29 @@ export const cluster = {
     kind: urls,
     defaultText: null,
     help:
-      'Peer URLs at which the other members reach this member. Must equal its entries in ' +
-      '--initial-cluster. Default: --listen-peer-urls, with localhost in place of a wildcard.',
+      'Peer URLs at which the other members reach this member. They must match the entries for ' +
+      'this member in --initial-cluster. Default: --listen-peer-urls, with localhost in place of ' +
+      'a wildcard address.',
   },
   advertiseClientUrls: {
     kind: urls,
     defaultText: null,
     help:
-      'Client URLs of this member in the member list. Default: --listen-client-urls, with ' +
-      'localhost in place of a wildcard.',
+      'Client URLs that this member publishes in the member list. Default: --listen-client-urls, ' +
+      'with localhost in place of a wildcard address.',
   },
   initialCluster: {
     kind: initialCluster,
     defaultText: null,
     help:
-      'Peer URLs of all members, including this one. A member with data ignores this option. ' +
-      'Default: only this member.',
+      'Peer URLs of all members, including this one. A member that already has data ignores this ' +
+      'option. Default: only this member.',
   },
   discoverySrv: {
     kind: text,
     help:
       'DNS domain whose SRV records _etcd-server._tcp and _etcd-server-ssl._tcp list the ' +
-      'members, instead of --initial-cluster.',
+      'members. Use this option instead of --initial-cluster.',
   },
   discoverySrvName: {
     kind: text,
@@ -87,14 +90,14 @@ export const cluster = {
     kind: oneOf('new', 'existing'),
     defaultText: 'new',
     help:
-      '"new" to create a cluster, "existing" to join one after `member add`. ' +
-      'A member with data ignores this option.',
+      'Use "new" to create a cluster, or "existing" to join one after `member add`. A member ' +
+      'that already has data ignores this option.',
   },
   forceNewCluster: {
     kind: boolean,
     help:
       'Start a new cluster that has only this member and its current data. Set it for one start ' +
-      'only. It does what `raftkv repair` does, for a member that is not running.',
+      'only. This is the equivalent of `raftkv repair` for a member that is not running.',
   },
   initialClusterToken: {
     kind: text,
@@ -119,33 +122,33 @@ export const selfManagement = {
   join: {
     kind: list,
     help:
-      'Peer addresses of the replicas as host:port, instead of --initial-cluster. All addresses ' +
-      'that a name resolves to are used. The replicas bootstrap or join a cluster that manages ' +
-      'its own membership. The name and the peer URLs are then chosen automatically, ' +
-      'unless they are given. ' +
-      'Needs --peer-secret-file or peer certificates, except on loopback.',
+      'Peer addresses of the replicas as host:port. Use this option instead of ' +
+      '--initial-cluster. If a host name resolves to several addresses, all of them are used. ' +
+      'The replicas bootstrap or join a cluster that manages its own membership. The member name ' +
+      'and the peer URLs are then chosen automatically, unless you set them. This option ' +
+      'requires --peer-secret-file or peer certificates, except on loopback addresses.',
   },
   voters: {
     kind: voterCount,
     defaultText: '3',
     help:
-      'Number of voting members, which must be odd. All further members are learners. A new ' +
-      'cluster needs this many replicas. An existing cluster adopts a new value when all its ' +
-      'members are configured with it.',
+      'Number of voting members. It must be an odd number. Any additional members are learners. ' +
+      'A new cluster needs this many replicas. An existing cluster adopts a new value when all ' +
+      'its members are configured with it.',
   },
   allowBootstrap: {
     kind: boolean,
     defaultText: 'true',
     help:
-      'Bootstrap a cluster if no replica has one. Turn it off after the first start, ' +
-      'so that a lost cluster is not replaced by an empty one.',
+      'Bootstrap a new cluster if no replica belongs to a cluster. Turn this option off after ' +
+      'the first start, so that a lost cluster is not replaced by an empty one.',
   },
   lostCluster: {
     kind: list,
     help:
       'IDs of clusters that are permanently lost. Replicas that have seen one of them may then ' +
-      'bootstrap a new cluster. Setting it on one replica is enough, and it is safe to leave it ' +
-      'set.',
+      'bootstrap a new cluster. You need to set this option on only one replica, and you can ' +
+      'safely leave it set.',
   },
   leaveOnStop: {
     kind: boolean,
@@ -180,7 +183,7 @@ export const consensus = {
     defaultText: '10000',
     help:
       'Number of applied entries after which the log is truncated. Large entries cause an ' +
-      'earlier truncation. Lower values need less memory.',
+      'earlier truncation. With a lower value, the member uses less memory.',
   },
   snapshotCatchupEntries: {
     kind: wholeNumber(0, UINT32),

@@ -31,26 +31,28 @@ export const logging = {
     kind: duration(0, DAY),
     defaultText: '300ms',
     help:
-      'Log a warning when a request takes longer than this. ' +
-      `At most one warning per method in ${QUIET_MS / 1000} seconds.`,
+      'Log a warning when a request takes longer than this. For each method, at most one warning ' +
+      `is logged every ${QUIET_MS / 1000} seconds.`,
   },
   warningApplyDurationMs: {
     kind: duration(0, DAY),
     defaultText: '100ms',
     help:
-      'Log a warning when applying a write takes longer than this. ' +
-      `At most one warning per kind of write in ${QUIET_MS / 1000} seconds.`,
+      'Log a warning when applying a write takes longer than this. For each kind of write, at ' +
+      `most one warning is logged every ${QUIET_MS / 1000} seconds.`,
   },
   auditLog: {
     kind: file,
     help:
       'Path to the audit log. It records logins, maintenance, rejected requests, and changes to ' +
-      'users, roles and members. SIGHUP reopens it.',
+      'users, roles and members. SIGHUP reopens the file.',
   },
   auditLogLevel: {
     kind: oneOf('changes', 'all'),
     defaultText: 'changes',
-    help: 'What --audit-log records. "all" adds writes to keys and leases, without the values.',
+    help:
+      'Level of detail of --audit-log. "all" also records writes to keys and leases, but not the ' +
+      'written values.',
   },
   logOutputs: {
     kind: list,
@@ -70,7 +72,7 @@ export const logging = {
       '{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}',
     help:
       'Log rotation settings: the maximum size in MiB, the maximum age in days, the number of ' +
-      'old files to keep (0: all), and whether to use local time and compression.',
+      'old files to keep (0 keeps all of them), and whether to use local time and compression.',
   },
 } satisfies Definitions;
 
@@ -98,6 +100,8 @@ export const tracing = {
   distributedTracingSamplingRate: {
     kind: wholeNumber(0, 1_000_000),
     defaultText: '0',
-    help: 'Number of calls to trace per million. Calls that the client traces are always included.',
+    help:
+      'Number of calls to trace per million. A call is always traced if the client is already ' +
+      'tracing it.',
   },
 } satisfies Definitions;

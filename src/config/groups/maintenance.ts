@@ -22,9 +22,9 @@ export const maintenance = {
     kind: size(),
     defaultText: '0',
     help:
-      'Storage limit of the key space, such as 4Gi. Must be the same on all members. ' +
-      'Above it, only reads and deletes are accepted. ' +
-      `0: ${DEFAULT_QUOTA_BYTES / GIB} GiB; negative: no limit.`,
+      'Storage limit of the key space, such as 4Gi. Must be the same on all members. When the ' +
+      'limit is exceeded, only reads and deletes are accepted. 0 selects ' +
+      `${DEFAULT_QUOTA_BYTES / GIB} GiB, and a negative value disables the limit.`,
   },
   autoCompactionMode: {
     kind: oneOf('periodic', 'revision'),
@@ -37,22 +37,22 @@ export const maintenance = {
     kind: text,
     defaultText: null,
     help:
-      'History to keep: a duration (a plain number means hours) or a number of revisions. ' +
-      '0: all. ' +
-      `Default: ${DEFAULT_RETENTION_HOURS}h, or 0 in revision mode.`,
+      'Amount of history to keep: a duration (a plain number means hours) or a number of ' +
+      `revisions. 0 keeps the entire history. Default: ${DEFAULT_RETENTION_HOURS}h, or 0 in ` +
+      'revision mode.',
   },
   initialCorruptCheck: {
     kind: boolean,
     help:
-      'Compare the data with the other members before serving. ' +
-      'The member does not start when the data differs.',
+      'Compare the data of this member with that of the other members before serving clients. ' +
+      'The member does not start if the data differs.',
   },
   corruptCheckTimeMs: {
     kind: duration(0, YEAR),
     defaultText: '0s',
     help:
-      'Interval at which the leader compares all data of all members, such as 12h, ' +
-      'and raises the CORRUPT alarm when it differs. 0s: never.',
+      'Interval at which the leader compares all data across the members, such as 12h. If the ' +
+      'data differs, the leader raises the CORRUPT alarm. 0s disables the check.',
   },
   compactHashCheckEnabled: {
     kind: boolean,
@@ -63,15 +63,16 @@ export const maintenance = {
   compactHashCheckTimeMs: {
     kind: duration(1_000, YEAR),
     defaultText: '1m',
-    help: 'Interval of the comparison that --compact-hash-check-enabled enables.',
+    help: 'Interval between comparisons when --compact-hash-check-enabled is set.',
   },
   backupDir: {
     kind: backupLocation,
     help:
       'Folder or s3://BUCKET/PREFIX/ for scheduled backups. A cluster without data is restored ' +
       'from the newest backup. The folder must exist, and should be on a different disk than the ' +
-      'data. S3 needs AWS_REGION or AWS_ENDPOINT_URL, and either a role or AWS_ACCESS_KEY_ID and ' +
-      'AWS_SECRET_ACCESS_KEY. Empty: no backups.',
+      'data. S3 needs AWS_REGION or AWS_ENDPOINT_URL, and either an IAM role or ' +
+      'AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. If this option is empty, no backups are ' +
+      'scheduled.',
   },
   backupIntervalMs: {
     kind: duration(1_000, YEAR),
@@ -81,21 +82,24 @@ export const maintenance = {
   backupRetention: {
     kind: wholeNumber(0, 100_000),
     defaultText: '7',
-    help: 'Number of backups to keep. 0: all. Backups from before a restore are never removed.',
+    help:
+      'Number of backups to keep. 0 keeps all backups. Backups made before a restore are never ' +
+      'removed.',
   },
   backupKeyFile: {
     kind: file,
     help:
       'Path to a key created by age-keygen. It encrypts scheduled backups, and decrypts them for ' +
-      'a restore. Further keys in the file are used only to decrypt. Keep a copy, because the ' +
-      'backups cannot be restored without it.',
+      'a restore. Any additional keys in the file are used only to decrypt. Keep a copy of the ' +
+      'file, because the backups cannot be restored without it.',
   },
   restoreFrom: {
     kind: backupLocation,
     help:
-      'Backup from which a new cluster starts, instead of the newest one in --backup-dir. Give a ' +
-      'file, or a folder or s3://BUCKET/PREFIX/ to use the newest backup there. With "none" on ' +
-      'all members, the cluster starts empty. It has no effect while any member has data. Remove ' +
-      'it afterwards.',
+      'Backup from which a new cluster starts, instead of the newest one in --backup-dir. ' +
+      'Specify a backup file, a folder or s3://BUCKET/PREFIX/. For a folder or an S3 prefix, the ' +
+      'newest backup in it is used. With "none" on all members, the cluster starts empty. This ' +
+      'option has no effect while any member has data. Remove the option after the cluster has ' +
+      'started.',
   },
 } satisfies Definitions;

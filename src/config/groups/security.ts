@@ -14,14 +14,14 @@ export const security = {
     kind: file,
     help:
       'Path to a folder with tls.crt, tls.key and ca.crt, as created by `raftkv certs`. Enables ' +
-      'TLS on both ports. Members then need a certificate, and so do clients unless ' +
-      '--client-cert-auth is false. The other TLS options override it.',
+      'TLS on the client and peer ports. Members then need a certificate, and so do clients ' +
+      'unless --client-cert-auth is false. The other TLS options take precedence over this one.',
   },
   certFile: {
     kind: file,
     help:
-      'Path to the TLS certificate for clients (PEM), ' +
-      'followed by its intermediate certificates. Reloaded when it changes.',
+      'Path to the TLS certificate for the client port (PEM). In the file, the certificate is ' +
+      'followed by its intermediate certificates. The file is reloaded when it changes.',
   },
   keyFile: {
     kind: file,
@@ -30,8 +30,8 @@ export const security = {
   clientCertAuth: {
     kind: boolean,
     help:
-      'Require client certificates signed by --trusted-ca-file. The common name is the user, ' +
-      'unless the client sends a token.',
+      'Require client certificates signed by --trusted-ca-file. The common name of the ' +
+      'certificate is used as the user name, unless the client sends a token.',
   },
   trustedCaFile: {
     kind: file,
@@ -65,7 +65,9 @@ export const security = {
   },
   peerCertFile: {
     kind: file,
-    help: 'Path to the TLS certificate for peer traffic, used as server and as client.',
+    help:
+      'Path to the TLS certificate for peer traffic. It is used as both the server and the ' +
+      'client certificate.',
   },
   peerKeyFile: {
     kind: file,
@@ -90,14 +92,14 @@ export const security = {
   peerCertAllowedCn: {
     kind: list,
     help:
-      'Allowed common names. A peer certificate must have one of them, and then does not need to ' +
-      "name its member's host.",
+      'Allowed common names. A peer certificate must have one of them. The certificate then does ' +
+      "not need to contain the peer's host name.",
   },
   peerCertAllowedHostname: {
     kind: list,
     help:
-      'Allowed host names. A peer certificate must match one of them, and then does not need to ' +
-      "name its member's host.",
+      'Allowed host names. A peer certificate must match one of them. The certificate then does ' +
+      "not need to contain the peer's own host name.",
   },
   peerSkipClientSanVerification: {
     kind: boolean,
@@ -122,15 +124,15 @@ export const security = {
   peerSecretFile: {
     kind: file,
     help:
-      'Path to a secret that all members share to authenticate and encrypt their traffic. Create ' +
-      'it with `openssl rand -hex 32`. A second line can hold another secret while you rotate ' +
-      'it. Changes need no restart.',
+      'Path to a file with a secret that all members share to authenticate and encrypt their ' +
+      'traffic. Create the secret with `openssl rand -hex 32`. During a rotation, the file can ' +
+      'hold a second secret on another line. Changes to the file take effect without a restart.',
   },
   peerSecretOptional: {
     kind: boolean,
     help:
-      'Also connect to members without a secret, ' +
-      'while --peer-secret-file is introduced in a running cluster.',
+      'Also allow connections to and from members that have no secret. Use this option while you ' +
+      'add --peer-secret-file to a running cluster.',
   },
   selfSignedCertValidity: {
     kind: wholeNumber(1, 100),
@@ -141,7 +143,8 @@ export const security = {
   },
   cipherSuites: {
     kind: cipherSuites,
-    help: 'Cipher suites for TLS 1.2, by their Go names. Empty: the Node.js defaults.',
+    help:
+      'Cipher suites for TLS 1.2, named as in Go. If this is empty, the Node.js defaults are used.',
   },
   tlsMinVersion: {
     kind: oneOf('TLS1.2', 'TLS1.3'),
@@ -150,7 +153,7 @@ export const security = {
   },
   tlsMaxVersion: {
     kind: oneOf('', 'TLS1.2', 'TLS1.3'),
-    help: 'Maximum TLS version. Empty: the highest supported version.',
+    help: 'Maximum TLS version. If this is empty, the maximum is the highest supported version.',
   },
 } satisfies Definitions;
 
@@ -159,15 +162,16 @@ export const auth = {
     kind: file,
     help:
       'Path to a file with the root password. If the cluster has never had users, the members ' +
-      'create the root user and enable authentication before they serve clients. If it has users ' +
-      'or roles but authentication is disabled, the member exits. Set it on all members.',
+      'create the root user and enable authentication before they serve clients. If the cluster ' +
+      'has users or roles but authentication is disabled, the member exits. Set this option on ' +
+      'all members.',
   },
   authToken: {
     kind: authToken,
     defaultText: 'simple',
     help:
-      'Type of authentication tokens, the same on all members: simple, ' +
-      'or jwt for signed JSON Web Tokens.',
+      'Type of authentication tokens: "simple", or "jwt" for signed JSON Web Tokens. Must be the ' +
+      'same on all members.',
   },
   authTokenTtlSeconds: {
     kind: wholeNumber(1, 86_400),
@@ -178,13 +182,13 @@ export const auth = {
     kind: wholeNumber(0, 1_000_000_000),
     defaultText: '10000',
     help:
-      'Per-user lease limit while authentication is enabled. It does not apply to users with the ' +
-      'root role. 0: no limit. Must be the same on all members.',
+      'Maximum number of leases per user while authentication is enabled. It does not apply to ' +
+      'users with the root role. 0 disables the limit. Must be the same on all members.',
   },
   passwordCost: {
     flag: 'bcrypt-cost',
     kind: wholeNumber(4, 31),
     defaultText: '10',
-    help: 'Cost of hashing a password with bcrypt. Each increment doubles the time.',
+    help: 'Cost of hashing a password with bcrypt. Raising the cost by 1 doubles the hashing time.',
   },
 } satisfies Definitions;

@@ -85,7 +85,7 @@ function NewKey({ prefix }: { readonly prefix: string }) {
           required={false}
         />
         <Field
-          label="Or with this lease (hexadecimal ID)"
+          label="Or when this lease ends (hexadecimal ID)"
           name="lease"
           pattern="[0-9a-fA-F]{1,16}"
           placeholder="none"

@@ -203,14 +203,14 @@ function MemberFacts({ zone, ...status }: Status & { readonly zone: string | und
   const freeBytes = Number(status.free_disk_bytes ?? 0);
   return (
     <dl class="facts">
-      <Fact name="Data" title="Size of the keys with their history, and the quota">
+      <Fact name="Data" title="Size of the keys and their history, compared with the quota">
         {size(Number(status.db_size_in_use_bytes ?? 0))}
         {status.quota_bytes && <span class="muted"> of {size(Number(status.quota_bytes))}</span>}
       </Fact>
       <Fact name="Behind" title="Log entries that this member has not applied yet">
         {describeLag(status)}
       </Fact>
-      <Fact name="Term" title="The Raft term, which each election increases">
+      <Fact name="Term" title="The Raft term, which increases with each election">
         {status.term ?? 0}
       </Fact>
       {zone && <Fact name="Zone">{zone}</Fact>}

@@ -87,10 +87,10 @@ function Facts({ entry }: { readonly entry: KeyEntry }) {
   return (
     <dl class="facts">
       <Fact name="Size">{size(entry.value.length)}</Fact>
-      <Fact name="Version" title="Each write of the key increases it by one">
+      <Fact name="Version" title="The version increases by one each time the key is written">
         {number(entry.version)}
       </Fact>
-      <Fact name="Revision" title="The revision of the cluster in which the key was last written">
+      <Fact name="Revision" title="The cluster revision at which the key was last written">
         {number(entry.modRevision)}
       </Fact>
       {entry.lease !== '0' && (
@@ -266,7 +266,7 @@ function RenameAndDelete({ entry }: { readonly entry: KeyEntry }) {
   const rename = async ({ key = '' }: Fields): Promise<void> => {
     const { isSaved } = await renameKey(entry, parseKey(key));
     if (!isSaved) {
-      throw new Error('The key has changed, or a key with the new name already exists.');
+      throw new Error('The key has changed in the meantime, or the new name is already in use.');
     }
     setParameters({ key });
   };

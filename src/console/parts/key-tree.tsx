@@ -77,7 +77,7 @@ export function Tree({ prefix, separator }: TreeProps) {
       {rows.length === 0 ? (
         <p class="muted">
           {prefix === ''
-            ? 'There are no keys yet. “New key” creates the first one.'
+            ? 'There are no keys yet. Click “New key” to create the first one.'
             : 'No key begins with this text.'}
         </p>
       ) : (

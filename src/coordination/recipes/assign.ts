@@ -152,7 +152,8 @@ function checkedItems(items: Iterable<string>): Item[] {
   const names = [...items];
   if (names.length > MAX_ITEMS) {
     throw badArgument(
-      `assign accepts at most ${MAX_ITEMS} items, not ${names.length}: group them into fewer items`,
+      `assign accepts at most ${MAX_ITEMS} items, not ${names.length}: ` +
+        'split the work into fewer, larger items',
     );
   }
   for (const name of names) checkArgument('an item of assign', name, ITEM);
@@ -411,7 +412,9 @@ class ItemOwner {
    */
   #reportIfForeign({ key, lease, value }: Entry<string>): void {
     if (!key.startsWith(this.#itemPrefix) || (lease !== undefined && isLabel(value))) return;
-    const message = `key ${key} was not written by assign, and blocks its item: delete it`;
+    const message =
+      `key ${key} was not written by assign, ` +
+      'so the item with that name cannot be assigned: delete the key';
     const error = new CoordinationError('COORDINATION_BAD_VALUE', message);
     this.runner.onFailure(error, key.slice(this.#itemPrefix.length));
   }

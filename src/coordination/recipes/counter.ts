@@ -15,7 +15,7 @@ const DECIMAL: Codec<number> = {
   decode(stored) {
     const digits = text.decode(stored);
     if (/^-?\d+$/.test(digits) && Number.isSafeInteger(Number(digits))) return Number(digits);
-    throw new TypeError('a counter must be a safe integer in decimal digits');
+    throw new TypeError('the value of a counter must be a safe integer, written in decimal digits');
   },
 };
 
@@ -74,7 +74,7 @@ export class Counter {
     const wait = new Wait(
       context,
       { signal, waitMs },
-      `earlier additions to ${this.#key} did not end`,
+      `earlier additions to ${this.#key} did not finish`,
     );
     if (earlier) await wait.forOthers((operation) => unlessAborted(earlier, operation.signal));
     return this.#store.update(this.#key, (old = 0) => old + amount, {

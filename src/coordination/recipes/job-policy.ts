@@ -40,7 +40,7 @@ const CHECKPOINT_MS = 10 * 60_000;
  * record all of them in one transaction.
  */
 export const MAX_FAILED_TICKS = 100;
-export const NO_RESULT = 'its process ended or lost its lease';
+export const NO_RESULT = 'the process that ran the tick ended or lost its lease';
 const RESTORED = 'the cluster was restored or repaired, so the tick may have run already';
 
 /**
@@ -173,10 +173,10 @@ export function tickAfter(schedule: Schedule, time: number): number {
   }
   if (tick === null) return Infinity;
   if (isDate(tick) && tick.getTime() > time) return tick.getTime();
-  const result = isDate(tick) ? tick.toJSON() : `a value of the type ${typeof tick}`;
+  const result = isDate(tick) ? tick.toJSON() : `a value of type ${typeof tick}`;
   throw badArgument(
     `the schedule must return a Date after ${formatTime(time)} or null, not ${result}: ` +
-      'compute the tick from the argument of the schedule, not from the current time',
+      'compute the tick from the argument that the function receives, not from the current time',
   );
 }
 

@@ -138,7 +138,7 @@ export class JobRunner extends Participant {
   }
 
   onFailure(err: Error, tick?: Date, attempt?: number): void {
-    const message = tick ? 'an attempt of a tick has failed' : 'a job cannot continue for now';
+    const message = tick ? 'an attempt to run a tick has failed' : 'a job cannot continue for now';
     this.context.logger.warn({ job: this.name, tick, attempt, err }, message);
     this.#notify(err, tick);
   }
@@ -322,7 +322,7 @@ export class JobRunner extends Participant {
       const ahead = { ...fields, cursor: toDate(cursor.time) };
       logger.warn(
         ahead,
-        'a job has reached a tick that is in the future by the clock of this replica',
+        'a job has reached a tick that is in the future according to the local clock',
       );
     } else {
       return;
@@ -355,7 +355,7 @@ export class JobRunner extends Participant {
     if (witness?.lease !== lease.leaseId) return;
     if (attempts > 0 && error === undefined && !isHandedOver) {
       const fields = { job: name, tick: toDate(tick), attempt: attempts, reason: NO_RESULT };
-      context.logger.warn(fields, 'an attempt of a tick has reported no result');
+      context.logger.warn(fields, 'an attempt to run a tick has reported no result');
     }
     const attempt = new Attempt(this, lease, tick, attempts + 1, handovers, witness.createRevision);
     this.#attempts.add(attempt);

@@ -239,7 +239,7 @@ export async function withLock<R>(
     );
     const lost = held.lease.signal;
     if (!lost.aborted) return result;
-    const message = `the work is done, but lock ${name} was lost while it ran`;
+    const message = `the work is done, but lock ${name} was lost while the work was running`;
     const details = { maybeApplied: true, cause: lost.reason as unknown };
     throw new CoordinationError('COORDINATION_LEASE_LOST', message, details);
   } finally {

@@ -118,7 +118,7 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
       onStale = (isStale) =>
         isStale && logger.warn({ ...subject, staleAfterMs }, 'a mirror is stale'),
       onUnreadable = (err, key) =>
-        logger.warn({ ...subject, key, err }, 'a mirror leaves out an unreadable value'),
+        logger.warn({ ...subject, key, err }, 'a mirror skipped a value that it cannot decode'),
     } = options;
     this.#context = context;
     this.#codec = codec;

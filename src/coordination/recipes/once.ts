@@ -73,7 +73,7 @@ export interface OnceOptions extends Call {
 }
 
 const KEEP = rule(
-  `a number above 0, at most ${MAX_KEEP_MS}`,
+  `a number above 0 and at most ${MAX_KEEP_MS}`,
   (value) => is.positive.accepts(value) && Number(value) <= MAX_KEEP_MS,
 );
 const ONCE: Rules<OnceOptions> = { keepMs: KEEP, ttlMs: is.positive, ...WAIT };
@@ -151,7 +151,7 @@ function claimUnlessDone(
   keepMs: number,
   options: OnceOptions,
 ): Promise<Claimed | null> {
-  const wait = new Wait(context, options, `another client has not finished the work of ${key}`);
+  const wait = new Wait(context, options, `another client has not finished the work for ${key}`);
   return wait.untilFound({ key }, async (operation) => {
     for (;;) {
       const { kv, revision } = await operation.get(key);
@@ -177,7 +177,7 @@ function isDone({ key, value }: KeyValue): boolean {
   if (state === DONE || state === RUNNING) return state === DONE;
   throw new CoordinationError(
     'COORDINATION_BAD_VALUE',
-    `key ${key.toString()} has a value that was not written by once: use another key`,
+    `key ${key.toString()} has a value that was not written by once(): use another key`,
   );
 }
 
@@ -303,11 +303,12 @@ async function recordAsDone(
   try {
     return await run(untilClosed(context), { timeoutMs }, write);
   } catch (thrown) {
-    throw mayRunTwice(key, `this could not be recorded (${asError(thrown).message})`, thrown);
+    const why = `its completion could not be recorded (${asError(thrown).message})`;
+    throw mayRunTwice(key, why, thrown);
   }
 }
 
 function mayRunTwice(key: string, why: string, cause: unknown): CoordinationError {
-  const message = `the work of ${key} is done, but ${why}: another client may run it too`;
+  const message = `the work for key ${key} is done, but ${why}, so another client may run it too`;
   return new CoordinationError('COORDINATION_LEASE_LOST', message, { maybeApplied: true, cause });
 }

@@ -117,7 +117,7 @@ export async function supervise<R>(
     );
   afterGrace(stop, () => {
     const fields = { ...subject, reason: asError(stop.reason).message, afterMs: SLOW_STOP_MS };
-    logger.warn(fields, 'work still runs after its abort signal has fired');
+    logger.warn(fields, 'work is still running after its abort signal has fired');
   });
   const working = (async () => work())();
   try {

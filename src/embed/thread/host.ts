@@ -184,10 +184,14 @@ async function warnOfUnusedFiles({ dataDir }: ServerConfig, logger: Logger): Pro
   const unused = (await unusedDirectories()).filter((path) => path !== dataDir);
   if (unused.length === 0) return;
   const remedy =
-    'If this replica had another name, peer address or folder, set dataDir to its old directory. ' +
-    'Keep the directories of other replicas that are down. ' +
+    'If the name, peer address or temporary folder of this replica has changed, ' +
+    'set dataDir to the directory that the replica used before. ' +
+    'Do not delete directories that belong to other, stopped replicas. ' +
     'A folder named set-aside-* contains the data of an earlier cluster';
-  logger.warn({ dataDir, unused, remedy }, 'starting without data, although there are old files');
+  logger.warn(
+    { dataDir, unused, remedy },
+    'starting without data, although unused data directories exist',
+  );
 }
 
 /**
@@ -205,10 +209,11 @@ async function explainOldFiles(
   const { isStopped, leaderId, log } = server.member.consensus;
   if (!isLate || over.aborted || isStopped || leaderId !== null || log.lastIndex === 0) return;
   const remedy =
-    'Start the other replicas. If they are lost permanently, keep the data with ' +
-    `\`raftkv repair --data-dir ${dataDir}\`, or stop all replicas and delete this directory`;
+    'Start the other replicas. If they are lost permanently, either run ' +
+    `\`raftkv repair --data-dir ${dataDir}\` to keep the data, ` +
+    'or stop all replicas and delete this directory to discard the data';
   logger.warn(
     { dataDir, remedy },
-    'restarted with the files of an earlier start, but their cluster has no leader',
+    'restarted with data from an earlier run, but the cluster of that run has no leader',
   );
 }

@@ -242,7 +242,8 @@ function explainNoLeader({ member, reaches }: Server, term: number, forMs: numbe
     .members()
     .filter(({ id }) => id !== member.memberId)
     .map(({ id, peerURLs }) => `${peerURLs.join()} ${reaches(id) ? 'answers' : 'does not answer'}`);
-  const why = peers.join('; ') || 'this member is alone, and will lead after its election timeout';
+  const why =
+    peers.join('; ') || 'this is the only member and will become leader after its election timeout';
   return `none has been known for ${(forMs / 1000).toFixed(1)} s, in term ${term}; ${why}`;
 }
 

@@ -37,7 +37,7 @@ const MAX_WAITING_CHANGES = 100;
  */
 const EVICTED: CallStatus = {
   code: Status.UNAVAILABLE,
-  message: 'the memory budget for clients is exhausted, and this process uses the most',
+  message: 'the memory budget for clients is exhausted, and this process is its largest consumer',
 };
 
 type NodeCall = LocalCall<CallMemory>;

@@ -311,7 +311,7 @@ export class Applier implements StateMachine {
     const outcome =
       revision > formerRevision
         ? { revision, body: EMPTY_BODY }
-        : restoreRefused('the backup is invalid; see the log of a member');
+        : restoreRefused('the backup is invalid; see the log of any member for details');
     this.pending.onApplied(entry, decodeCommand(entry.payload), outcome);
   }
 

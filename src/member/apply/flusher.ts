@@ -91,7 +91,7 @@ export class Flusher {
       if (consensus.isStopped) {
         throw new MemberError(
           'MEMBER_STOPPED',
-          'the history is compacted, ' +
+          'the history was compacted, ' +
             'but the member stopped before it had removed the old revisions from disk',
         );
       }

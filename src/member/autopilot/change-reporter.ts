@@ -59,7 +59,7 @@ export class ChangeReporter {
     if (voters === fields.option) {
       logger.info({ voters }, 'the cluster has stored its target number of voters');
     } else {
-      logger.warn(fields, 'the number of voters of the cluster differs from --voters');
+      logger.warn(fields, "the cluster's target number of voters differs from --voters");
     }
   }
 }

@@ -158,7 +158,7 @@ export function removalReason(
   }
   if (silentFor < REMOVE_GONE_AFTER) return null;
   if (isLeaving(member)) return 'it has left';
-  if (hasReturned(member, members)) return 'a new member has its name and address';
+  if (hasReturned(member, members)) return 'a new member has the same name and address';
   const learners = members.filter((other) => other.isLearner && other.management);
   const blocksJoining = silentFor >= REPLACE_AFTER && learners.length >= MAX_MANAGED_LEARNERS;
   return blocksJoining ? 'it does not answer, and the cluster is at its learner limit' : null;

@@ -275,8 +275,8 @@ function refusalError({ published }: IncarnationRecord): MemberError {
     return new MemberError('MEMBER_DATA_COPIED', text);
   }
   const text =
-    'the cluster knows an earlier incarnation of this member with another data directory. ' +
-    'This data directory lacks the votes and entries that the member has ' +
+    'the cluster knows that this member previously ran with another data directory. ' +
+    'The current data directory lacks the votes and entries that the member has ' +
     'acknowledged. Restore the other data directory, ' +
     'or remove this member from the cluster and add a new one';
   return new MemberError('MEMBER_DATA_LOST', text);

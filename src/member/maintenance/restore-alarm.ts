@@ -25,7 +25,7 @@ export async function expireRestoreAlarm(
   while (maintenance.automaticRestore && !signal.aborted) {
     if (wallClock() >= maintenance.automaticRestore.timeMs + RESTORE_ALARM_MS) {
       await maintenance.setAlarm(request, { caller: TRUSTED }).catch((err: unknown) => {
-        logger.debug({ err }, 'failed to disarm the alarm RESTORED, trying again');
+        logger.debug({ err }, 'failed to disarm the RESTORED alarm, trying again');
       });
     }
     await clock.sleep(POLL_MS, signal);

@@ -59,7 +59,7 @@ export function checkChangeEntry(
   if (configuration && before.outgoingVoters) {
     if (payload.length === 0 && isSame(configuration, withoutOutgoing(before))) return;
     throw new MalformedMessageError(
-      `entry ${index} follows a joint configuration, but does not complete that change`,
+      `entry ${index} follows a joint configuration, but does not complete the joint change`,
     );
   }
   if (isMemberChange(payload) !== (configuration !== null)) {

@@ -165,7 +165,7 @@ export class PendingProposals {
       this.#end(
         sequence,
         pending,
-        new MemberError('MEMBER_STOPPED', 'the member has stopped; the write may yet be applied'),
+        new MemberError('MEMBER_STOPPED', 'the member has stopped; the write may still be applied'),
       );
     }
   }
@@ -199,8 +199,8 @@ export function writeRefusal(
   if (requestBytes + PROPOSAL_ENVELOPE_BYTES > maxRequestBytes) {
     return new MemberError(
       'MEMBER_REQUEST_TOO_LARGE',
-      `request has ${requestBytes} bytes, ` +
-        `which with its envelope exceeds the limit of ${maxRequestBytes} bytes`,
+      `the request has ${requestBytes} bytes; together with the protocol overhead, ` +
+        `this exceeds the limit of ${maxRequestBytes} bytes`,
     );
   }
   return null;

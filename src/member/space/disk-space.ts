@@ -120,7 +120,7 @@ export class DiskSpace {
     if (consensus.isStopped) return;
     await transferToBest(this.context, this.node, (peer) => withSpace.includes(peer));
     const free = Math.floor(this.freeBytes / 1024 / 1024);
-    const text = `only ${free} MiB of disk space are free; free more space and restart the member`;
+    const text = `only ${free} MiB of disk space are left; free up space and restart the member`;
     this.leave(new MemberError('MEMBER_DISK_FULL', text));
   }
 

@@ -50,9 +50,9 @@ export class OpenView {
     if (keptBytes <= (isStalled || isDiskLow ? LEAST_KEPT_BYTES : this.#dataBytes + KEPT_BYTES)) {
       return;
     }
-    const reason = isDiskLow ? 'the disk is almost full' : 'it was read too slowly';
+    const reason = isDiskLow ? 'the disk is almost full' : 'the receiver read too slowly';
     const keptMib = Math.floor(keptBytes / MIB);
-    this.expiry = `${reason}, and it kept ${keptMib} MiB of compacted history on disk`;
+    this.expiry = `${reason}, and the transfer kept ${keptMib} MiB of compacted history on disk`;
     await this.close();
   }
 }

@@ -137,7 +137,7 @@ function* backups({ reports }: Reports): Generator<Finding> {
   else yield finding('BACKUPS_FAIL', `backups fail at ${listNames(failing)}; ${facts}`, failing);
   for (const [warning, group] of groupBy(all, ({ warning }) => warning)) {
     if (warning === '') continue;
-    const risk = 'after a loss of all data, automatic restore may not use the last backup';
+    const risk = 'after a loss of all data, automatic restore might not use the last backup';
     yield finding('BACKUPS_AMBIGUOUS', `${risk}; at ${listNames(group)}, ${warning}`, group);
   }
 }
@@ -193,7 +193,7 @@ function* leaders({ reports }: Cluster): Generator<Finding> {
 
 function* voters({ members, wantedVoters, hasMajority, needed }: Cluster): Generator<Finding> {
   if (needed.length > 0) {
-    yield finding('VOTERS_NEEDED', `writes stop if one of ${listNames(needed)} stops`, needed);
+    yield finding('VOTERS_NEEDED', `writes stop if any of ${listNames(needed)} fails`, needed);
   }
   const { length } = members.filter((one) => !one.isLearner && one.voteChange !== 'losing');
   if (length % 2 === 0 && hasMajority) {
@@ -221,8 +221,8 @@ function* zones({ zones: all, tolerance }: Cluster): Generator<Finding> {
     const members =
       counted(voters, 'voter') + (learners ? `, ${counted(learners, 'learner')}` : '');
     const place = `${isHost ? 'host' : 'zone'} ${name}: ${members}`;
-    if (survivesLoss) yield finding('ZONE_SPARE', `${place}; the cluster survives its loss`);
-    else yield finding('ZONE_NEEDED', `${place}; the cluster does not survive its loss`);
+    if (survivesLoss) yield finding('ZONE_SPARE', `${place}; the cluster can tolerate losing it`);
+    else yield finding('ZONE_NEEDED', `${place}; the cluster cannot tolerate losing it`);
   }
 }
 

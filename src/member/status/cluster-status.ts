@@ -173,11 +173,11 @@ export class StatusReporter {
     const findings = checkReports({ members: kv().members(), reports: [report] });
     const health = currentHealth(consensus);
     if (consensus.leaderId === null && this.isMajorityLost) {
-      findings.push(finding('NO_MAJORITY', 'no majority of the voters answers'));
+      findings.push(finding('NO_MAJORITY', 'cannot reach a majority of voters'));
     } else if (consensus.leaderId === null) {
       findings.push(finding('NO_LEADER', 'this member has no leader'));
     } else if (health && health.tolerance < 0) {
-      findings.push(finding('STALLED', 'no majority of the voters stores entries'));
+      findings.push(finding('STALLED', 'too few voters are storing log entries'));
     }
     return findings;
   }

@@ -24,19 +24,19 @@ const FINDINGS = {
   NO_MAJORITY: [
     'critical',
     'cluster',
-    'start the missing voters, or repair the network. If their data are lost, run ' +
-      '`raftkv repair` at a remaining member. It can lose the latest writes: ' +
+    'start the missing voters, or fix the network. If those voters have lost their data, run ' +
+      '`raftkv repair` on a remaining member. A repair can lose the latest writes: ' +
       'see docs/how-to/runbooks.md, "When the majority is lost"',
   ],
 
   // The finding for an alarm has the alarm's name as its code.
-  NOSPACE: ['critical', 'alarms', `delete keys and compact, or free disk space; ${SPACE}`],
+  NOSPACE: ['critical', 'alarms', `delete keys and compact, or free up disk space; ${SPACE}`],
   CORRUPT: ['critical', 'alarms', 'see docs/how-to/runbooks.md, "Members that differ"'],
   RESTORED: ['error', 'alarms', 'check the keys and users, then run `raftkv alarm disarm`'],
   DIVERGED: [
     'error',
     'alarms',
-    `that member has acknowledged writes that the cluster has lost; ${DIVERGENCE}`,
+    `that member holds acknowledged writes that the cluster has lost; ${DIVERGENCE}`,
   ],
 
   SECOND_CLUSTER: ['error', 'cluster', 'see docs/how-to/self-managed.md, "A second cluster"'],
@@ -54,11 +54,11 @@ const FINDINGS = {
   UNDISCOVERED: [
     'warning',
     'discovery',
-    'add that member to --join, or a loss of disks can cause a split brain; ' +
+    'add the missing member to --join. Otherwise, losing disks can cause a split brain; ' +
       'see docs/how-to/self-managed.md, "Add or replace a machine"',
   ],
 
-  DISK_LOW: ['error', 'member', 'free disk space before the member stops'],
+  DISK_LOW: ['error', 'member', 'free up disk space, or the member may stop'],
   MEMORY_LOW: ['error', 'member', SPACE],
   REPORTED_ERROR: ['error', 'member', 'see docs/how-to/runbooks.md'],
   VOTER_DOWN: ['error', 'member', 'restart it, or replace it with `raftkv member replace`'],
@@ -72,7 +72,7 @@ const FINDINGS = {
   LEARNER_DOWN: [
     'warning',
     'member',
-    'restart or remove it; a self-managed cluster removes it automatically',
+    'restart or remove it (a self-managed cluster removes it automatically)',
   ],
   LEARNER_STALLED: ['warning', 'member', STORING],
   LEARNER_WAITS: ['warning', 'member', 'run `raftkv member promote` once it has caught up'],

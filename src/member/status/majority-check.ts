@@ -44,7 +44,7 @@ export async function runMajorityCheck(
       reporter.isMajorityLost = isLost;
       if (isLost && !consensus.isStopped) {
         const fields = { missing, index: consensus.log.lastIndex, remedy: LOST_MAJORITY_REMEDY };
-        logger.error(fields, 'no majority of the voters answers');
+        logger.error(fields, 'cannot reach a majority of voters');
       }
       dueAt = after(isLost ? NEXT_REPORT_TIMEOUTS : FIRST_REPORT_TIMEOUTS);
     }

@@ -64,7 +64,7 @@ function* checkSpace({ disk, memory }: Limits): Generator<Finding> {
   if (disk.isLow) yield finding('DISK_LOW', `disk almost full, ${mib(disk.freeBytes)} MiB free`);
   if (memory.usedBytes >= LOW_MEMORY_PART * memory.maxBytes) {
     const used = `${mib(memory.usedBytes)} of ${mib(memory.maxBytes)} MiB`;
-    yield finding('MEMORY_LOW', `memory almost full, keys and leases need ${used}`);
+    yield finding('MEMORY_LOW', `memory almost full: keys and leases use ${used}`);
   }
 }
 

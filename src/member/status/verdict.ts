@@ -75,7 +75,7 @@ export function judge(members: readonly DescribedMember[], wantedVoters = 0): Ve
     return `${set.filter(isHealthy).length} of ${length} members, quorum ${majoritySize(length)}`;
   });
   const facts = [
-    isJoint ? `old voters ${outgoing}, new voters ${incoming}` : incoming,
+    isJoint ? `old voters (${outgoing}), new voters (${incoming})` : incoming,
     ...(learners === 0 ? [] : [counted(learners, 'learner')]),
     ...(serves ? [`tolerates ${failures}`] : []),
   ];

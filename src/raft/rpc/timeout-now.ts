@@ -71,7 +71,7 @@ export function transferToBestPeer(
   if (raft.transfer.active || target === null || !judgeHealth(raft, target).isHealthy) return;
   raft.ports.logger.warn(
     { term: raft.currentTerm, peer: formatId(target) },
-    `transferring leadership, ${reason}`,
+    `this member is transferring leadership because ${reason}`,
   );
   transferLeadership(raft, target, (error) => {
     if (error) {

@@ -167,7 +167,7 @@ export class SimDisk implements Disk {
 }
 
 function requireClosed({ isOpen }: StoredDatabase, name: string): void {
-  if (isOpen) throw new SimDiskError(`database ${name} is locked by an earlier open`);
+  if (isOpen) throw new SimDiskError(`database ${name} is locked because it is already open`);
 }
 
 class SimDatabase implements Database {

@@ -186,7 +186,7 @@ export class Network {
         if (!isConnected) observer?.onRequest(from, rpc, args);
         this.#receive(call, decodeArgs(rpc, Buffer.from(bytes))).catch((cause: unknown) => {
           scheduler.fail(
-            new Error(`${to.name} threw in ${rpc}, which must never reject`, { cause }),
+            new Error(`the ${rpc} handler of ${to.name} threw, but must never do so`, { cause }),
           );
         });
       });

@@ -125,7 +125,7 @@ const CRITICAL_STEPS = new Set([
   'repair: begun',
   'log: receiving snapshot',
   'log: the leader transfers leadership to this member',
-  'log: this member cannot continue, joining again as a new one',
+  'log: this member cannot continue; rejoining the cluster as a new member',
   'change: appended',
   'change: of the voters',
 ]);

@@ -10,7 +10,7 @@ const EXPECTED = [
   'end: self-managed, repaired',
   'end: static, repaired',
   'log: the data of this member are damaged',
-  'log: this member cannot continue, joining again as a new one',
+  'log: this member cannot continue; rejoining the cluster as a new member',
 ];
 
 test(`${SEEDS} seeds with repairs end with one cluster and higher revisions`, async (t) => {
