@@ -185,7 +185,7 @@ test('a file with another name is not skipped until a later backup exists', asyn
   const mine = join(member.folder, 'mine.db');
   await member.run('snapshot', 'save', mine);
   await member.start('--backup-interval=1h');
-  assert.match((await member.run('status')).stdout, /may not use.*also contains mine\.db/);
+  assert.match((await member.run('status')).stdout, /might not use.*also contains mine\.db/);
   await member.lose();
   assert.match(await member.startWaiting(), /which of 2 backups .*mine\.db/);
   await member.start(`--restore-from=${mine}`);
@@ -292,10 +292,10 @@ test('an operator chooses between unrelated timelines, and only once', async (t)
   await member.start('--restore-from=none');
   assert.equal(await member.keys(), '');
   await member.save('other');
-  assert.match((await member.run('status')).stdout, /restore may not use.*--restore-from is none/);
+  assert.match((await member.run('status')).stdout, /restore might not use.*--restore-from is none/);
   await member.start();
   await member.save('other');
-  assert.match((await member.run('status')).stdout, /may not use.*also contains \S+-r2\.db/);
+  assert.match((await member.run('status')).stdout, /might not use.*also contains \S+-r2\.db/);
   await member.lose();
 
   assert.match(await member.startWaiting(), /which of 2 backups .*--restore-from/);

@@ -196,7 +196,7 @@ test('five members tolerate two failures, and a single member works alone', asyn
 test('invalid calls are rejected with a clear message', async () => {
   await using cluster = await testCluster();
   const bad = (message: RegExp) => ({ code: 'TESTING_BAD_CALL', message });
-  assert.throws(() => cluster.coordinator('n4'), bad(/no member n4; there are n1, n2, n3/));
+  assert.throws(() => cluster.coordinator('n4'), bad(/no member n4; the members are n1, n2, n3/));
   assert.throws(() => cluster.crash(3), bad(/no member 3/));
   assert.throws(() => cluster.restart(0), bad(/n1 is up already/));
   cluster.crash(0);
