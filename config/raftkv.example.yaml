@@ -15,10 +15,10 @@
 # Path to the data directory. Use a local disk with fast fsync. Default: <name>.raftkv.
 # data-dir:
 
-# Path to a separate directory for the Raft log, on a faster disk.
+# Path to a separate directory for the Raft log, for example on a faster disk.
 # wal-dir: ''
 
-# URLs to listen on for peer traffic, such as http://0.0.0.0:2380 for IPv4 and IPv6.
+# URLs to listen on for peer traffic, such as http://0.0.0.0:2380. The address 0.0.0.0 covers both IPv4 and IPv6.
 # listen-peer-urls: http://localhost:2380
 
 # URLs to listen on for client traffic, such as http://0.0.0.0:2379. Port 0 selects a free port.
@@ -26,25 +26,25 @@
 
 # ---- Cluster ----
 
-# Peer URLs at which the other members reach this member. Must equal its entries in --initial-cluster. Default: --listen-peer-urls, with localhost in place of a wildcard.
+# Peer URLs at which the other members reach this member. They must match the entries for this member in --initial-cluster. Default: --listen-peer-urls, with localhost in place of a wildcard address.
 # initial-advertise-peer-urls:
 
-# Client URLs of this member in the member list. Default: --listen-client-urls, with localhost in place of a wildcard.
+# Client URLs that this member publishes in the member list. Default: --listen-client-urls, with localhost in place of a wildcard address.
 # advertise-client-urls:
 
-# Peer URLs of all members, including this one. A member with data ignores this option. Default: only this member.
+# Peer URLs of all members, including this one. A member that already has data ignores this option. Default: only this member.
 # initial-cluster:
 
-# DNS domain whose SRV records _etcd-server._tcp and _etcd-server-ssl._tcp list the members, instead of --initial-cluster.
+# DNS domain whose SRV records _etcd-server._tcp and _etcd-server-ssl._tcp list the members. Use this option instead of --initial-cluster.
 # discovery-srv: ''
 
 # Suffix of the SRV service names, as in _etcd-server-NAME._tcp. Use it if one domain has several clusters.
 # discovery-srv-name: ''
 
-# "new" to create a cluster, "existing" to join one after `member add`. A member with data ignores this option.
+# Use "new" to create a cluster, or "existing" to join one after `member add`. A member that already has data ignores this option.
 # initial-cluster-state: new
 
-# Start a new cluster that has only this member and its current data. Set it for one start only. It does what `raftkv repair` does, for a member that is not running.
+# Start a new cluster that has only this member and its current data. Set it for one start only. This is the equivalent of `raftkv repair` for a member that is not running.
 # force-new-cluster: false
 
 # Token from which the cluster and member IDs are derived, so that clusters with the same URLs stay distinct.
@@ -58,16 +58,16 @@
 
 # ---- Self-managed cluster ----
 
-# Peer addresses of the replicas as host:port, instead of --initial-cluster. All addresses that a name resolves to are used. The replicas bootstrap or join a cluster that manages its own membership. The name and the peer URLs are then chosen automatically, unless they are given. Needs --peer-secret-file or peer certificates, except on loopback.
+# Peer addresses of the replicas as host:port. Use this option instead of --initial-cluster. If a host name resolves to several addresses, all of them are used. The replicas bootstrap or join a cluster that manages its own membership. The member name and the peer URLs are then chosen automatically, unless you set them. This option requires --peer-secret-file or peer certificates, except on loopback addresses.
 # join: ''
 
-# Number of voting members, which must be odd. All further members are learners. A new cluster needs this many replicas. An existing cluster adopts a new value when all its members are configured with it.
+# Number of voting members. It must be an odd number. Any additional members are learners. A new cluster needs this many replicas. An existing cluster adopts a new value when all its members are configured with it.
 # voters: 3
 
-# Bootstrap a cluster if no replica has one. Turn it off after the first start, so that a lost cluster is not replaced by an empty one.
+# Bootstrap a new cluster if no replica belongs to a cluster. Turn this option off after the first start, so that a lost cluster is not replaced by an empty one.
 # allow-bootstrap: true
 
-# IDs of clusters that are permanently lost. Replicas that have seen one of them may then bootstrap a new cluster. Setting it on one replica is enough, and it is safe to leave it set.
+# IDs of clusters that are permanently lost. Replicas that have seen one of them may then bootstrap a new cluster. You need to set this option on only one replica, and you can safely leave it set.
 # lost-cluster: ''
 
 # Leave the cluster when the member stops. Use it with a temporary data directory.
@@ -84,7 +84,7 @@
 # Run a pre-vote before an election, so that a member that rejoins does not disturb a healthy leader.
 # pre-vote: true
 
-# Number of applied entries after which the log is truncated. Large entries cause an earlier truncation. Lower values need less memory.
+# Number of applied entries after which the log is truncated. Large entries cause an earlier truncation. With a lower value, the member uses less memory.
 # snapshot-count: 10000
 
 # Number of applied entries to keep in memory so that a follower that is down can catch up without a snapshot.
@@ -95,16 +95,16 @@
 
 # ---- Security ----
 
-# Path to a folder with tls.crt, tls.key and ca.crt, as created by `raftkv certs`. Enables TLS on both ports. Members then need a certificate, and so do clients unless --client-cert-auth is false. The other TLS options override it.
+# Path to a folder with tls.crt, tls.key and ca.crt, as created by `raftkv certs`. Enables TLS on the client and peer ports. Members then need a certificate, and so do clients unless --client-cert-auth is false. The other TLS options take precedence over this one.
 # tls-dir: ''
 
-# Path to the TLS certificate for clients (PEM), followed by its intermediate certificates. Reloaded when it changes.
+# Path to the TLS certificate for the client port (PEM). In the file, the certificate is followed by its intermediate certificates. The file is reloaded when it changes.
 # cert-file: ''
 
 # Path to the private key of --cert-file (PEM, without a passphrase).
 # key-file: ''
 
-# Require client certificates signed by --trusted-ca-file. The common name is the user, unless the client sends a token.
+# Require client certificates signed by --trusted-ca-file. The common name of the certificate is used as the user name, unless the client sends a token.
 # client-cert-auth: false
 
 # Path to the CA certificates that verify client certificates. If this is set, clients need a certificate.
@@ -125,7 +125,7 @@
 # Path to the private key of --client-cert-file.
 # client-key-file: ''
 
-# Path to the TLS certificate for peer traffic, used as server and as client.
+# Path to the TLS certificate for peer traffic. It is used as both the server and the client certificate.
 # peer-cert-file: ''
 
 # Path to the private key of --peer-cert-file.
@@ -140,10 +140,10 @@
 # Path to the certificate revocation list for peer certificates (PEM or DER).
 # peer-crl-file: ''
 
-# Allowed common names. A peer certificate must have one of them, and then does not need to name its member's host.
+# Allowed common names. A peer certificate must have one of them. The certificate then does not need to contain the peer's host name.
 # peer-cert-allowed-cn: ''
 
-# Allowed host names. A peer certificate must match one of them, and then does not need to name its member's host.
+# Allowed host names. A peer certificate must match one of them. The certificate then does not need to contain the peer's own host name.
 # peer-cert-allowed-hostname: ''
 
 # Do not check the address of a connecting peer against the host names in its certificate.
@@ -158,60 +158,60 @@
 # Path to the private key of --peer-client-cert-file.
 # peer-client-key-file: ''
 
-# Path to a secret that all members share to authenticate and encrypt their traffic. Create it with `openssl rand -hex 32`. A second line can hold another secret while you rotate it. Changes need no restart.
+# Path to a file with a secret that all members share to authenticate and encrypt their traffic. Create the secret with `openssl rand -hex 32`. During a rotation, the file can hold a second secret on another line. Changes to the file take effect without a restart.
 # peer-secret-file: ''
 
-# Also connect to members without a secret, while --peer-secret-file is introduced in a running cluster.
+# Also allow connections to and from members that have no secret. Use this option while you add --peer-secret-file to a running cluster.
 # peer-secret-optional: false
 
 # Validity in years of the certificates that --auto-tls and --peer-auto-tls generate. They are renewed only when the member starts.
 # self-signed-cert-validity: 1
 
-# Cipher suites for TLS 1.2, by their Go names. Empty: the Node.js defaults.
+# Cipher suites for TLS 1.2, named as in Go. If this is empty, the Node.js defaults are used.
 # cipher-suites: ''
 
 # Minimum TLS version.
 # tls-min-version: TLS1.2
 
-# Maximum TLS version. Empty: the highest supported version.
+# Maximum TLS version. If this is empty, the maximum is the highest supported version.
 # tls-max-version: ''
 
 # ---- Maintenance ----
 
-# Storage limit of the key space, such as 4Gi. Must be the same on all members. Above it, only reads and deletes are accepted. 0: 2 GiB; negative: no limit.
+# Storage limit of the key space, such as 4Gi. Must be the same on all members. When the limit is exceeded, only reads and deletes are accepted. 0 selects 2 GiB, and a negative value disables the limit.
 # quota-backend-bytes: 0
 
 # Interpretation of --auto-compaction-retention: periodic (time) or revision (number of revisions).
 # auto-compaction-mode: periodic
 
-# History to keep: a duration (a plain number means hours) or a number of revisions. 0: all. Default: 1h, or 0 in revision mode.
+# Amount of history to keep: a duration (a plain number means hours) or a number of revisions. 0 keeps the entire history. Default: 1h, or 0 in revision mode.
 # auto-compaction-retention:
 
-# Compare the data with the other members before serving. The member does not start when the data differs.
+# Compare the data of this member with that of the other members before serving clients. The member does not start if the data differs.
 # initial-corrupt-check: false
 
-# Interval at which the leader compares all data of all members, such as 12h, and raises the CORRUPT alarm when it differs. 0s: never.
+# Interval at which the leader compares all data across the members, such as 12h. If the data differs, the leader raises the CORRUPT alarm. 0s disables the check.
 # corrupt-check-time: 0s
 
 # After each compaction, let the leader compare the data that the members have kept. Must be the same on all members.
 # compact-hash-check-enabled: false
 
-# Interval of the comparison that --compact-hash-check-enabled enables.
+# Interval between comparisons when --compact-hash-check-enabled is set.
 # compact-hash-check-time: 1m
 
-# Folder or s3://BUCKET/PREFIX/ for scheduled backups. A cluster without data is restored from the newest backup. The folder must exist, and should be on a different disk than the data. S3 needs AWS_REGION or AWS_ENDPOINT_URL, and either a role or AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Empty: no backups.
+# Folder or s3://BUCKET/PREFIX/ for scheduled backups. A cluster without data is restored from the newest backup. The folder must exist, and should be on a different disk than the data. S3 needs AWS_REGION or AWS_ENDPOINT_URL, and either an IAM role or AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. If this option is empty, no backups are scheduled.
 # backup-dir: ''
 
 # Time between two backups.
 # backup-interval: 24h
 
-# Number of backups to keep. 0: all. Backups from before a restore are never removed.
+# Number of backups to keep. 0 keeps all backups. Backups made before a restore are never removed.
 # backup-retention: 7
 
-# Path to a key created by age-keygen. It encrypts scheduled backups, and decrypts them for a restore. Further keys in the file are used only to decrypt. Keep a copy, because the backups cannot be restored without it.
+# Path to a key created by age-keygen. It encrypts scheduled backups, and decrypts them for a restore. Any additional keys in the file are used only to decrypt. Keep a copy of the file, because the backups cannot be restored without it.
 # backup-key-file: ''
 
-# Backup from which a new cluster starts, instead of the newest one in --backup-dir. Give a file, or a folder or s3://BUCKET/PREFIX/ to use the newest backup there. With "none" on all members, the cluster starts empty. It has no effect while any member has data. Remove it afterwards.
+# Backup from which a new cluster starts, instead of the newest one in --backup-dir. Specify a backup file, a folder or s3://BUCKET/PREFIX/. For a folder or an S3 prefix, the newest backup in it is used. With "none" on all members, the cluster starts empty. This option has no effect while any member has data. Remove the option after the cluster has started.
 # restore-from: ''
 
 # ---- Limits ----
@@ -225,19 +225,19 @@
 # Maximum number of concurrent streams per client connection.
 # max-concurrent-streams: 4294967295
 
-# Minimum interval between the pings of a client. A client that pings more often is disconnected. 0s: no limit.
+# Minimum interval between the pings of a client. A client that pings more often is disconnected. 0s disables the limit.
 # grpc-keepalive-min-time: 0s
 
-# Interval at which the server pings idle client connections. 0s: never.
+# Interval at which the server pings idle client connections. 0s disables the pings.
 # grpc-keepalive-interval: 30s
 
-# Time to wait for the response to a ping before the connection is closed. 0s: no limit.
+# Time to wait for the response to a ping before the connection is closed. 0s disables the timeout.
 # grpc-keepalive-timeout: 10s
 
-# Interval of progress notifications for watches that request them and have no events. At least 100ms; 0s: the default.
+# Interval of progress notifications for watches that request them and have no events. The minimum is 100ms. 0s selects the default.
 # watch-progress-notify-interval: 10m
 
-# Time for requests in progress to finish during a graceful shutdown. Keep it shorter than the time after which your service manager kills the process.
+# Time allowed for requests in progress to finish during a graceful shutdown. Keep it shorter than the time after which your service manager kills the process.
 # shutdown-grace: 10s
 
 # ---- HTTP ----
@@ -248,36 +248,36 @@
 # Additional URLs that serve only /metrics and the health checks.
 # listen-metrics-urls: ''
 
-# URLs to listen on for HTTP clients (JSON gateway, metrics, health). If this is set, --listen-client-urls serve only gRPC.
+# URLs to listen on for HTTP clients (JSON gateway, metrics, health). If this is set, the URLs in --listen-client-urls serve only gRPC.
 # listen-client-http-urls: ''
 
 # Serve the JSON API below /v3/.
 # enable-grpc-gateway: true
 
-# Serve the web console at /console. Users log in with their usual credentials. With "read-only", the console does not offer any changes.
+# Serve the web console at /console. Users log in with their usual credentials. With "read-only", the console cannot be used to make changes.
 # console: on
 
-# Origins, besides the member itself, whose web pages may send HTTP requests; "*" allows all.
+# Origins whose web pages may send HTTP requests to this member, in addition to the origin of the member itself. "*" allows all origins.
 # cors: ''
 
-# Host names that web browsers may use to reach this member without TLS, in addition to the names in its URLs; "*" accepts any. Prevents DNS rebinding.
+# Host names that web browsers may use to reach this member without TLS, in addition to the names in its URLs. "*" allows all names. This check prevents DNS rebinding.
 # host-whitelist: ''
 
 # ---- Auth ----
 
-# Path to a file with the root password. If the cluster has never had users, the members create the root user and enable authentication before they serve clients. If it has users or roles but authentication is disabled, the member exits. Set it on all members.
+# Path to a file with the root password. If the cluster has never had users, the members create the root user and enable authentication before they serve clients. If the cluster has users or roles but authentication is disabled, the member exits. Set this option on all members.
 # initial-root-password-file: ''
 
-# Type of authentication tokens, the same on all members: simple, or jwt for signed JSON Web Tokens.
+# Type of authentication tokens: "simple", or "jwt" for signed JSON Web Tokens. Must be the same on all members.
 # auth-token: simple
 
 # Time in seconds after which an unused simple token expires.
 # auth-token-ttl: 300
 
-# Per-user lease limit while authentication is enabled. It does not apply to users with the root role. 0: no limit. Must be the same on all members.
+# Maximum number of leases per user while authentication is enabled. It does not apply to users with the root role. 0 disables the limit. Must be the same on all members.
 # max-leases-per-user: 10000
 
-# Cost of hashing a password with bcrypt. Each increment doubles the time.
+# Cost of hashing a password with bcrypt. Raising the cost by 1 doubles the hashing time.
 # bcrypt-cost: 10
 
 # ---- Logging ----
@@ -288,16 +288,16 @@
 # Format of the log. "console" writes one readable line per event. Default: console on a terminal, and json otherwise.
 # log-format:
 
-# Log a warning when a request takes longer than this. At most one warning per method in 10 seconds.
+# Log a warning when a request takes longer than this. For each method, at most one warning is logged every 10 seconds.
 # warning-unary-request-duration: 300ms
 
-# Log a warning when applying a write takes longer than this. At most one warning per kind of write in 10 seconds.
+# Log a warning when applying a write takes longer than this. For each kind of write, at most one warning is logged every 10 seconds.
 # warning-apply-duration: 100ms
 
-# Path to the audit log. It records logins, maintenance, rejected requests, and changes to users, roles and members. SIGHUP reopens it.
+# Path to the audit log. It records logins, maintenance, rejected requests, and changes to users, roles and members. SIGHUP reopens the file.
 # audit-log: ''
 
-# What --audit-log records. "all" adds writes to keys and leases, without the values.
+# Level of detail of --audit-log. "all" also records writes to keys and leases, but not the written values.
 # audit-log-level: changes
 
 # Log destinations: stderr, stdout or file paths. "default" and "systemd/journal" also mean stderr.
@@ -306,7 +306,7 @@
 # Rotate the files in --log-outputs according to --log-rotation-config-json.
 # enable-log-rotation: false
 
-# Log rotation settings: the maximum size in MiB, the maximum age in days, the number of old files to keep (0: all), and whether to use local time and compression.
+# Log rotation settings: the maximum size in MiB, the maximum age in days, the number of old files to keep (0 keeps all of them), and whether to use local time and compression.
 # log-rotation-config-json: '{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}'
 
 # ---- Tracing ----
@@ -323,5 +323,5 @@
 # Instance ID in the traces, such as the name of the member. Must be different on each member.
 # distributed-tracing-instance-id: ''
 
-# Number of calls to trace per million. Calls that the client traces are always included.
+# Number of calls to trace per million. A call is always traced if the client is already tracing it.
 # distributed-tracing-sampling-rate: 0

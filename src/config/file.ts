@@ -66,9 +66,7 @@ export function readConfigFile(path: string): GatheredOptions {
     // etcd interprets a duration without a unit as nanoseconds.
     const isNanoseconds = findOption(flag)?.kind.label === 'duration' && /^[1-9]\d*$/.test(text);
     if (isNanoseconds) {
-      warnings.push(
-        `${place} ${text} is read as nanoseconds, as in etcd; add a unit, such as 10s`,
-      );
+      warnings.push(`${place} ${text} is read as nanoseconds, as in etcd; add a unit, such as 10s`);
     }
     const option = { place, text: isNanoseconds ? `${text}ns` : text };
     const earlier = given.get(currentName(flag));

@@ -118,6 +118,8 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
   #idBeforeBacklog = 0;
   /** The scheduler has a queue per owner. `#readInput` waits in the queue of this owner. */
   #scheduledAs = MEMBER;
+  /** True while input is read in the same call in which it arrived, so it has not waited. */
+  #isReadingAtOnce = false;
   /** Reads the rest of an interrupted frame. It must run before `#input` is read. */
   #resumeFrame: (() => void) | null = null;
   /** The number of bytes charged to `memory` for the connection itself, not for its calls. */
@@ -369,7 +371,9 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
     if (!isScheduled) {
       this.#idBeforeBacklog = this.#lastId;
       this.#scheduledAs = this.memory.owner;
+      this.#isReadingAtOnce = true;
       this.memory.run(this.#readInput);
+      this.#isReadingAtOnce = false;
     }
     if (!this.#hasInput) return;
     if (!this.memory.mayReadAhead(this.#unreadBytes)) this.#stream.pause();
@@ -423,7 +427,7 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
     if (!chunk) return;
     const { bytes } = chunk;
     this.receivedAt = chunk.receivedAt;
-    this.unreadMs = performance.now() - chunk.receivedAt;
+    this.unreadMs = this.#isReadingAtOnce ? 0 : performance.now() - chunk.receivedAt;
     this.#unreadBytes -= bytes.length;
     const readBytes = this.#frames.push(bytes, this.memory.budget.scheduler);
     if (readBytes < bytes.length) {
@@ -522,9 +526,11 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
     const { memory, unreadMs } = this;
     this.isFlooding =
       streamId - this.#idBeforeBacklog > 2 * FLOOD_CALLS && this.#unreadBytes > FLOOD_BYTES;
-    const isShed = earlyAdmission
-      .get(head.path)
-      ?.refusesUnread(memory.owner, head.timeoutMs - unreadMs, unreadMs, this.isFlooding);
+    const isShed =
+      unreadMs > 0 &&
+      earlyAdmission
+        .get(head.path)
+        ?.refusesUnread(memory.owner, head.timeoutMs - unreadMs, unreadMs, this.isFlooding);
     if (single && isShed) {
       this.#lastShedId = streamId;
       single.meter.end(TOO_MANY_REQUESTS.code, single.meter.begin());

@@ -3,11 +3,11 @@ import { onAnyAbort } from './on-abort.js';
 
 /** A condition variable: the caller waits for a notification, then checks its predicate again. */
 export class Condition {
-  #waiters = new Set<() => void>();
+  #waiters: (() => void)[] = [];
 
   /** Resolves at the next notifyAll. Check the predicate again afterwards. */
   wait(): Promise<void> {
-    return new Promise((resolve) => this.#waiters.add(resolve));
+    return new Promise((resolve) => this.#waiters.push(resolve));
   }
 
   /**
@@ -24,13 +24,15 @@ export class Condition {
     let wake = (): void => undefined;
     const giveUp = (): void => {
       over.abort(null);
-      this.#waiters.delete(wake);
+      // Do not keep the waiter until the next notification, which may never come.
+      const place = this.#waiters.indexOf(wake);
+      if (place >= 0) this.#waiters.splice(place, 1);
       wake();
     };
     void clock.sleep(timeoutMs, over.signal).then(giveUp);
     const removeListeners = onAnyAbort(signals, giveUp);
     while (!over.signal.aborted && !isDone()) {
-      await new Promise<void>((resolve) => this.#waiters.add((wake = resolve)));
+      await new Promise<void>((resolve) => this.#waiters.push((wake = resolve)));
     }
     removeListeners();
     over.abort(null);
@@ -38,9 +40,9 @@ export class Condition {
 
   /** Wakes all current waiters. */
   notifyAll(): void {
-    if (this.#waiters.size === 0) return;
+    if (this.#waiters.length === 0) return;
     const waiters = this.#waiters;
-    this.#waiters = new Set();
+    this.#waiters = [];
     for (const wake of waiters) wake();
   }
 }

@@ -1,3 +1,5 @@
+const MIN_SHIFTED = 32;
+
 /** A FIFO queue. Unlike Array.shift, its shift() takes constant time on average. */
 export class Fifo<T> {
   readonly #items: (T | undefined)[] = [];
@@ -20,7 +22,8 @@ export class Fifo<T> {
     const { first } = this;
     if (this.length === 0) return undefined;
     this.#items[this.#at++] = undefined;
-    if (2 * this.#at < this.#items.length) return first;
+    // Moving the items is expensive, so a short queue does it only now and then.
+    if (this.#at < MIN_SHIFTED || 2 * this.#at < this.#items.length) return first;
     this.#items.copyWithin(0, this.#at);
     this.#items.length -= this.#at;
     this.#at = 0;

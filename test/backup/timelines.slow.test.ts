@@ -292,7 +292,10 @@ test('an operator chooses between unrelated timelines, and only once', async (t)
   await member.start('--restore-from=none');
   assert.equal(await member.keys(), '');
   await member.save('other');
-  assert.match((await member.run('status')).stdout, /restore might not use.*--restore-from is none/);
+  assert.match(
+    (await member.run('status')).stdout,
+    /restore might not use.*--restore-from is none/,
+  );
   await member.start();
   await member.save('other');
   assert.match((await member.run('status')).stdout, /might not use.*also contains \S+-r2\.db/);

@@ -60,8 +60,7 @@ export function buildOffer(backupDir: Listing, restoreFrom: Listing = NOTHING): 
   const offer = { locations, excluded, isChosen, isUnknown };
   if (location === undefined) {
     const [first] = unusable;
-    const reason =
-      damaged.length > 0 ? 'is damaged' : 'was made obsolete by a later restore';
+    const reason = damaged.length > 0 ? 'is damaged' : 'was made obsolete by a later restore';
     const noOther = `${reason}, and there is no other backup; name one with --restore-from`;
     return { ...offer, backup: undefined, problem: first ? `${first} ${noOther}` : problem };
   }

@@ -122,8 +122,8 @@ const memberCommands = [
     usage: 'member add <name>',
     description:
       'Adds a member to the cluster. Prints the environment variables to start it with. A ' +
-        'learner does not vote until it is promoted. Adding the member as a learner is safer, ' +
-        'because a voting member that does not start reduces the fault tolerance of the cluster.',
+      'learner does not vote until it is promoted. Adding the member as a learner is safer, ' +
+      'because a voting member that does not start reduces the fault tolerance of the cluster.',
     flags: { 'peer-urls': peerUrls, learner: toggle('add the member as a learner') },
     examples: [
       'raftkv member add n4 --peer-urls http://h4:2380 --learner  # then start it, and promote it',
@@ -392,7 +392,7 @@ const maintenanceCommands: readonly Command[] = [
     usage: 'alarm disarm',
     description:
       'Disarms all alarms. If there is a CORRUPT alarm, replace the corrupt member first. A ' +
-        'NOSPACE alarm usually clears by itself.',
+      'NOSPACE alarm usually clears by itself.',
     examples: ['raftkv alarm disarm'],
     run: ({ globals }) =>
       withClient(globals, async (client) => {

@@ -1,6 +1,6 @@
 import { hasAnyPeerUrl, isVoter, type MemberRecord } from '../../kv/members.js';
 import { groupBy } from '../../lib/group-by.js';
-import { failureDomain, failureTolerance,hostOf, majoritySize } from '../../lib/voters.js';
+import { failureDomain, failureTolerance, hostOf, majoritySize } from '../../lib/voters.js';
 import { MAX_MANAGED_LEARNERS } from '../membership/reconfiguration.js';
 
 /*

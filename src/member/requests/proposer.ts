@@ -68,7 +68,11 @@ export class Proposer {
     const { clock, consensus, admission, raft } = this.context;
     const isOrdinary = !isUrgent(kind, decoded);
     const { budget: { owner } = MEMBER_BUDGET, remainingMs = Infinity } = call;
-    if (isOrdinary && admission.refusesUnread(owner, remainingMs, call.unreadMs, call.isFlooding)) {
+    if (
+      isOrdinary &&
+      call.unreadMs &&
+      admission.refusesUnread(owner, remainingMs, call.unreadMs, call.isFlooding)
+    ) {
       return this.#refuse(OVERLOADED, done);
     }
     const cost = estimateCost(this.context.kv(), decoded, call.caller ?? null);
