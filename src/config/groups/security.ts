@@ -143,7 +143,9 @@ export const security = {
   },
   cipherSuites: {
     kind: cipherSuites,
-    help: 'Cipher suites for TLS 1.2, named as in Go. If this is empty, the Node.js defaults are used.',
+    help:
+      'Cipher suites for TLS 1.2, named as in Go. ' +
+      'If this is empty, the Node.js defaults are used.',
   },
   tlsMinVersion: {
     kind: oneOf('TLS1.2', 'TLS1.3'),
