@@ -266,8 +266,8 @@ export function decideForUnusableData(
     const lineage = [cluster.clusterId, ...(cluster.timeline?.ancestors ?? [])];
     return !hasRepaired(marker) || lineage.includes(marker.clusterId);
   };
-  // Include the answers with this replica's own ID, because the leader may be the member from which
-  // this replica's data were copied.
+  // Also consider answers from processes with the same ID as this replica, because the leader may
+  // be the member from which this replica's data were copied.
   const members = [...answers, ...withOwnId].filter(hasCluster).filter(isOwnCluster);
   // A follower may name a leader that has just failed, so the leader itself must answer.
   if (members.some(({ id, leaderId }) => id === leaderId)) return { kind: 'setAside' };
