@@ -59,7 +59,7 @@ const REPORT_MS = 30_000;
  * The properties of a call that admission control uses. The member's own calls have no budget, and
  * never wait.
  */
-export interface AdmittedCall {
+interface AdmittedCall {
   readonly budget?: { readonly owner: Owner; readonly isCancelled: boolean };
   readonly remainingMs?: number;
 }

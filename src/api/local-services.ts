@@ -1,13 +1,13 @@
 import type { Clock } from '../lib/clock.js';
 import type { Logger } from '../lib/logger.js';
 import {
-  TOO_MANY_REQUESTS,
   type CallBudget,
   type Credentials,
   type ServerStream,
   type ServiceTable,
   type StreamHandler,
   type StreamListener,
+  TOO_MANY_REQUESTS,
   type UnaryContext,
   type UnaryHandler,
   type UnaryReply,
@@ -48,10 +48,11 @@ export class LocalServices {
   unary(path: string, request: Buffer, call: LocalCall, reply: UnaryReply): void {
     const refusal = this.limit.refusalOf(request);
     const admission = call.unreadMs > 0 ? this.#earlyAdmission.get(path) : undefined;
-    if (refusal) reply(refusal);
-    else if (admission?.refusesUnread(call.budget.owner, call.remainingMs, call.unreadMs))
-      reply(TOO_MANY_REQUESTS);
-    else findHandler(this.#unary, path)(request, call, reply);
+    if (refusal) return reply(refusal);
+    if (admission?.refusesUnread(call.budget.owner, call.remainingMs, call.unreadMs)) {
+      return reply(TOO_MANY_REQUESTS);
+    }
+    findHandler(this.#unary, path)(request, call, reply);
   }
 
   /** @throws StatusError if the method does not exist. Errors from the handler also propagate. */

@@ -20,7 +20,7 @@ const outputs = new OutputPool();
 const deadlines = new Deadlines(new SystemClock());
 
 /** A connection on which HTTP/2 can begin. */
-export interface Dialed {
+interface Dialed {
   readonly stream: Duplex;
   /** The host and port of the server, for `:authority`. */
   readonly authority: string;

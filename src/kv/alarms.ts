@@ -75,7 +75,7 @@ export function encodeAlarmKey({ type, memberId }: Pick<Alarm, 'type' | 'memberI
   return key;
 }
 
-export function encodeAlarmRecord(alarm: Alarm): Buffer {
+function encodeAlarmRecord(alarm: Alarm): Buffer {
   return Buffer.of(alarm.isAutomatic ? 1 : 0);
 }
 

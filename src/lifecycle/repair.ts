@@ -36,8 +36,8 @@ export interface RepairParts {
   readonly disk: Disk;
   readonly logger: Logger;
   /**
-   * Whether the process was started with `--force-new-cluster`. This is true for every member that
-   * such a process runs, whereas the `RepairTrigger` is `flag` only for the first member.
+   * Whether the process was started with `--force-new-cluster`. This stays true if the process
+   * restarts its member, whereas the `RepairTrigger` is `flag` only at the first start.
    */
   readonly hasFlag?: boolean;
   /** A random id for the new cluster. The new timeline gets the same id. */

@@ -7,6 +7,7 @@ import type { HostPort } from '../config/urls.js';
 import type { Logger } from '../lib/logger.js';
 import { allUrls } from '../lifecycle/survey.js';
 import { isSecureUrl } from '../net/urls.js';
+import type { CertificateInUse } from '../tls/certificate-files.js';
 import { openTls, type PortTls } from '../tls/port-tls.js';
 
 export const API = { component: 'api' };
@@ -68,7 +69,10 @@ export function otherPeerUrls({ bootstrap, name }: ServerConfig): string[] {
  * The certificates that new connections use, without duplicates. Automatic TLS certificates are
  * omitted, because they are never verified and so their expiry has no effect.
  */
-export async function certificatesInUse({ clientTls, peerTls }: Setup) {
+export async function certificatesInUse({
+  clientTls,
+  peerTls,
+}: Setup): Promise<CertificateInUse[]> {
   const sources = [clientTls, peerTls].flatMap((port) =>
     port?.client.verifies ? [port.server.source, port.client.source] : [],
   );

@@ -60,8 +60,6 @@ export async function serve(options: Partial<ClientListenerOptions> = {}) {
   };
 }
 
-export type Served = Awaited<ReturnType<typeof serve>>;
-
 /** Sends an HTTP request with any Host header, which fetch does not permit. */
 export async function ask(
   hostAndPort: string,

@@ -102,8 +102,8 @@ export function chooseBeginning(candidates: readonly Candidate[]): Beginning {
 }
 
 /**
- * A file that an operator has named ranks highest. Next is a `--restore-from` that is a folder or a
- * missing path, and last is `--backup-dir`.
+ * Returns the priority of an offer. It is highest if `--restore-from` names a file, lower if it
+ * names a folder or a missing path, and lowest if the offer comes from `--backup-dir`.
  */
 function rank({ backup, isChosen }: RestoreOffer): number {
   return backup?.isNamed ? NAMED : Number(isChosen);

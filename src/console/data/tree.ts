@@ -15,6 +15,7 @@ const MIN_CHILDREN = 40;
  * of recursion.
  */
 const MAX_DEPTH = 32;
+const LARGE_TREE_ROWS = 1000;
 const UPDATE_DELAY_MS = 100;
 
 /**
@@ -182,9 +183,9 @@ export class KeyTree {
     }
     this.#change(events);
     for (const { entry } of events) this.revision = Math.max(this.revision, entry.modRevision);
+    if (this.rows.peek().length < LARGE_TREE_ROWS) return this.#updateRows();
     // Rebuilding the rows of a large tree takes milliseconds, so do it once for several changes.
-    const changesRows = events.some(({ isDelete, entry }) => isDelete || entry.version === 1);
-    if (this.#isUpdateDue || !changesRows) return;
+    if (this.#isUpdateDue) return;
     this.#isUpdateDue = true;
     setTimeout(() => {
       this.#isUpdateDue = false;

@@ -8,7 +8,7 @@ import type { Message } from './network.js';
 import { EMPTY_STATE } from './toy-machine.js';
 
 /** A line of a scenario. scenarios/README.md describes the commands. */
-export interface Scene {
+interface Scene {
   readonly cluster: Cluster;
   /** The arguments, apart from those of the form `name=value`. */
   readonly words: string[];
