@@ -97,6 +97,6 @@ test('status and doctor behind a forwarded port, while members fail', options, a
     5,
     /without a leader; n2, n3 do not answer\. No details .* a leader/,
   );
-  const report = await shows(`doctor ${login}`, 1, /^error .*; n2, n3 do not answer\. A login/m);
+  const report = await shows(`doctor ${login}`, 1, /^error .*; n2, n3 do not answer\. No details/m);
   assert.doesNotMatch(report, /member replace/);
 });
