@@ -10,7 +10,7 @@ const ETCD_MODULE = 'raftkv/etcd';
 const INTRODUCTION = `# API report
 
 This page lists the public declarations that applications use, so that each change of the API shows
-in a review. Those of \`raftkv/etcd\` have [a page of their own](api-report-etcd.md).
+in a review. \`raftkv/etcd\` has [a page of its own](api-report-etcd.md).
 \`npm run rewrite\` writes both, and \`npm run lint\` checks them. \`npx typedoc\` builds the
 reference, which also has the comments.
 `;

@@ -8,7 +8,7 @@ export interface MembershipChange {
   readonly memberId: bigint;
   /** Empty until the member has started for the first time. */
   readonly name: string;
-  /** A human-readable reason, such as `a voter stops`. */
+  /** A human-readable reason, such as `a voter is stopping`. */
   readonly reason: string;
 }
 

@@ -89,7 +89,7 @@ test('status and doctor behind a forwarded port, while members fail', options, a
   await shows('auth enable', 0, /Enabled/);
   const missing = async () =>
     (await fetch(`${first}/v3/raftkv/missing-voters`, { method: 'POST', body: '{}' })).text();
-  await until('strangers learn no names', async () => (await missing()) === '{}');
+  await until('unauthenticated clients learn no names', async () => (await missing()) === '{}');
   await running[1]?.kill();
   const login = '--user=root:pw --command-timeout=1s';
   await shows(

@@ -314,12 +314,15 @@ scenario(
   'a removed member neither reports that it is healthy nor accepts a repair',
   FLAGS,
   async (replicas, t) => {
-    const [removed, lost, survivor] = (await replicas.add(3)) as Three;
+    const [removed, b, c] = (await replicas.add(3)) as Three;
     const { id } = await removed.status();
     await removed.terminate();
-    await lost.until('has removed it', async () => {
-      return (await commandAt(lost, `member remove ${id.toString(16)}`)).code === 0;
+    await b.until('has removed it', async () => {
+      return (await commandAt(b, `member remove ${id.toString(16)}`)).code === 0;
     });
+    // Of two replicas, only the leader remains a voter, so losing it loses the quorum.
+    const lost = await replicas.leader();
+    const survivor = lost === b ? c : b;
     await write(survivor, 'kept', 5);
 
     const staging = await Replicas.prepare(t, FLAGS);
@@ -335,6 +338,9 @@ scenario(
     });
     replicas.start(removed);
     await removed.logs(/cannot reach a majority of voters/);
-    assert.match((await commandAt(removed, 'repair --yes')).stderr, /r3 knows that r1 was removed/);
+    assert.match(
+      (await commandAt(removed, 'repair --yes')).stderr,
+      /r[23] knows that r1 was removed/,
+    );
   },
 );

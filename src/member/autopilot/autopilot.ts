@@ -169,9 +169,10 @@ function explainMove(
   members: readonly ObservedMember[],
 ): string {
   const demoted = movedVotes(members, wanted).filter(isVoter);
-  if (demoted.some(isStopping)) return 'a voter stops';
+  if (demoted.some(isStopping)) return 'a voter is stopping';
   if (demoted.some(({ isHealthy }) => !isHealthy)) return 'a voter makes no progress';
   const { length } = members.filter(isVoter);
-  if (length !== wanted.length) return `the cluster has ${length} of ${wanted.length} voters`;
+  if (length !== wanted.length)
+    return `changing the number of voters from ${length} to ${wanted.length}`;
   return 'the change spreads the voters over more zones or hosts';
 }

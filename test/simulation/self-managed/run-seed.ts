@@ -118,11 +118,11 @@ function flawOfVoters(world: World, { configuration }: Cluster): string | null {
   if (!isAskedFor && !isKept) {
     return `the cluster wants ${wanted} voters, and nobody has asked for that`;
   }
-  if (outgoingVoters) return 'a change is under way';
+  if (outgoingVoters) return 'a membership change is in progress';
   const running = replicas.filter(({ process }) => process?.member && voters.includes(process.id));
   const possible = Math.min(wanted, replicas.length - 1 + (replicas.length % 2));
   if (running.length < possible || voters.length > wanted) {
-    return `${running.length} of ${voters.length} voters run, wanted are ${wanted}`;
+    return `${running.length} of ${voters.length} voters are running, but the target is ${wanted}`;
   }
   // Without a zone, a replica has a host of its own.
   const votersWith = (one: Replica): number =>
