@@ -64,11 +64,24 @@ interface AdmittedCall {
   readonly remainingMs?: number;
 }
 
-/**
- * A callback that must be called once, when the request has ended. `isDone` is true if the request
- * succeeded and false if it failed.
- */
-export type Leave = (isDone: boolean) => void;
+/** The place of a running request in its lane. */
+export class Ticket {
+  constructor(
+    private readonly lane: Lane | null,
+    readonly node: CallerTree,
+    readonly weight: number,
+    /** The total weight of the requests that the lane has started, including this one. */
+    readonly position: number,
+  ) {}
+
+  /** Must be called once, when the request has ended. */
+  leave(hasSucceeded: boolean): void {
+    this.lane?.onEnd(this, hasSucceeded);
+  }
+}
+
+/** The ticket for the member's own requests, which bypass the lanes. */
+const BYPASS = new Ticket(null, new CallerTree(), 0, 0);
 
 export interface AdmissionOptions {
   readonly clock: Clock;
@@ -144,7 +157,7 @@ interface Waiter {
   readonly weight: number;
   /** The clock reading (ms) at which the request times out. */
   readonly deadline: number;
-  readonly start: (leave: Leave) => void;
+  readonly start: (ticket: Ticket) => void;
   readonly fail: (error: Error) => void;
 }
 
@@ -194,10 +207,24 @@ class Lane {
   ) {}
 
   /**
-   * Calls either `start` or `fail`, possibly before it returns. This is a hot path.
+   * Returns a ticket if the request may start at once. This is a hot path.
    *
    * @param weight a positive integer
    * @param now clock reading (ms)
+   */
+  tryEnter({ budget }: AdmittedCall, weight: number, now: number): Ticket | null {
+    if (!budget) return BYPASS;
+    const { owner } = budget;
+    const isProbeLate = this.#probe && now - this.#probe.startedAt > this.#targetMs;
+    if (isProbeLate && this.#window === Infinity) {
+      this.#window = Math.max(MIN_WINDOW, this.#inFlight);
+    }
+    return this.canStart(owner) ? this.#begin(owner, weight, now) : null;
+  }
+
+  /**
+   * Like `tryEnter`, but queues a request that cannot start at once. Calls either `start` or
+   * `fail`, possibly before it returns.
    */
   enter(
     call: AdmittedCall,
@@ -207,14 +234,10 @@ class Lane {
     fail: Waiter['fail'],
   ): void {
     const { budget } = call;
-    if (!budget) return start(() => undefined);
-    const { owner } = budget;
-    const isProbeLate = this.#probe && now - this.#probe.startedAt > this.#targetMs;
-    if (isProbeLate && this.#window === Infinity) {
-      this.#window = Math.max(MIN_WINDOW, this.#inFlight);
-    }
-    if (this.canStart(owner)) return start(this.#begin(owner, weight, now));
+    const ticket = this.tryEnter(call, weight, now);
+    if (ticket || !budget) return start(ticket ?? BYPASS);
 
+    const { owner } = budget;
     const leftMs = this.#timeLeft(call);
     const deadline = now + leftMs;
     const backlog = this.#queue.turnsBefore(owner.path) * this.#meanWeight;
@@ -238,6 +261,15 @@ class Lane {
     if (this.#waiters.size === 0 && this.#hasRoom()) return true;
     const isIdle = !this.running.find(owner.path) && this.#queue.turnsBefore(owner.path) === 0;
     return isIdle && this.#hasRoom(RESERVE_FACTOR);
+  }
+
+  /** See `Ticket.leave`. */
+  onEnd({ node, weight, position }: Ticket, hasSucceeded: boolean): void {
+    node.release(weight);
+    if (hasSucceeded) this.#acknowledge(position);
+    if (this.#waiters.size === 0 || this.#isDrainScheduled) return;
+    this.#isDrainScheduled = true;
+    this.admission.options.scheduler.defer('admission', MEMBER, this.#drain);
   }
 
   expire(now: number, error: Error): void {
@@ -300,7 +332,7 @@ class Lane {
     return this.admission.refuse(owner, now);
   }
 
-  #begin(owner: Owner, weight: number, now: number): Leave {
+  #begin(owner: Owner, weight: number, now: number): Ticket {
     const { running } = this;
     const position = (this.#started += weight);
     if (!this.#probe || running.amount === 0) {
@@ -311,13 +343,7 @@ class Lane {
     const isCounted = this.#window < Infinity || running.amount + weight > this.capacity / 8;
     const node = isCounted ? running.at(owner.path) : running;
     node.add(weight);
-    return (isDone) => {
-      node.release(weight);
-      if (isDone) this.#acknowledge(position);
-      if (this.#waiters.size === 0 || this.#isDrainScheduled) return;
-      this.#isDrainScheduled = true;
-      this.admission.options.scheduler.defer('admission', MEMBER, this.#drain);
-    };
+    return new Ticket(this, node, weight, position);
   }
 
   /**

@@ -1,7 +1,7 @@
 // Admission control as clients see it, over each way to reach a real member.
 import assert from 'node:assert/strict';
 import { test, type TestContext } from 'node:test';
-import { type Leave, MAX_WEIGHT } from '../../src/admission/admission.js';
+import { MAX_WEIGHT } from '../../src/admission/admission.js';
 import { Gateway } from '../../src/api/gateway/gateway.js';
 import { httpRoutes } from '../../src/api/http/routes.js';
 import { clientServices } from '../../src/api/services.js';
@@ -79,10 +79,9 @@ test('calls from the gateway, embedded nodes and the Lock service are queued, an
   t.after(() => channel.close());
   await member.leases.grant(3600, 1n);
   const { revision } = member;
-  let leave: Leave = () => undefined;
   const call = { budget: MEMBER_BUDGET };
   const { writes } = member.admission.lanes;
-  writes.enter(call, 2 * MAX_WEIGHT, clock.now(), (given) => (leave = given), assert.fail);
+  const ticket = writes.tryEnter(call, 2 * MAX_WEIGHT, clock.now())!;
   const enter = t.mock.method(writes, 'enter');
 
   const lock = LockService.Lock.request.encode({ name: 'lock', lease: 1n });
@@ -99,7 +98,7 @@ test('calls from the gateway, embedded nodes and the Lock service are queued, an
   await Promise.all(late);
   assert.equal(member.revision, revision);
 
-  leave(true);
+  ticket.leave(true);
   assert.equal((await patient).status, 200);
   await put(member, 'last');
   assert.equal(member.revision, revision + 2);

@@ -1,4 +1,4 @@
-import type { Leave } from '../../admission/admission.js';
+import type { Ticket } from '../../admission/admission.js';
 import { CommandKind } from '../../kv/commands.js';
 import { MAX_LEASE_TTL_SECONDS } from '../../kv/execute.js';
 import { type KeyString, keyToBytes } from '../../kv/key.js';
@@ -24,7 +24,6 @@ import {
 } from '../calls.js';
 import type { MemberContext } from '../context.js';
 import { MemberError, stoppedError } from '../errors.js';
-import { leaving } from '../requests/proposals.js';
 import type { Queries, ReadBarrier } from '../requests/reads.js';
 import { ASK_AGAIN, type Lessor } from './lessor.js';
 
@@ -194,8 +193,13 @@ export class Leases {
     const now = clock.now();
     const deadline = now + Math.min(requestTimeoutMs, remainingMs);
     return promised((done) => {
-      const start = (leave: Leave) =>
-        this.#add({ request, deadline, budget, done: leaving(leave, done) });
+      const start = (ticket: Ticket): void => {
+        const end: Done<number> = (error, result) => {
+          ticket.leave(!(error instanceof MemberError));
+          done(error, result);
+        };
+        this.#add({ request, deadline, budget, done: end });
+      };
       admission.lanes.renewals.enter(call, 1, now, start, done);
     });
   }

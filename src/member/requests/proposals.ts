@@ -1,4 +1,3 @@
-import type { Leave } from '../../admission/admission.js';
 import { KvError } from '../../kv/errors.js';
 import type { ApplyOutcome, KvResult } from '../../kv/results.js';
 import { SeededMap } from '../../lib/seeded-map.js';
@@ -204,15 +203,4 @@ export function writeRefusal(
     );
   }
   return null;
-}
-
-/**
- * Returns a callback that tells admission control that the request has ended, and then calls
- * `done`.
- */
-export function leaving<T>(leave: Leave, done: Done<T>): Done<T> {
-  return (error, result) => {
-    leave(!(error instanceof MemberError));
-    done(error, result);
-  };
 }

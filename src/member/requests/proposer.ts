@@ -1,4 +1,4 @@
-import type { Leave } from '../../admission/admission.js';
+import type { Ticket } from '../../admission/admission.js';
 import { TRUSTED } from '../../kv/auth/permissions.js';
 import { capabilityRefusal, COMMANDS } from '../../kv/command-table.js';
 import { CommandKind, encodeCommand } from '../../kv/commands.js';
@@ -12,7 +12,7 @@ import type { Done, RequestContext } from '../calls.js';
 import type { MemberContext } from '../context.js';
 import { type MemberError, OVERLOADED } from '../errors.js';
 import type { NoSpaceAlarm } from '../space/no-space-alarm.js';
-import { leaving, type PendingProposals, writeRefusal } from './proposals.js';
+import { type PendingProposals, writeRefusal } from './proposals.js';
 import { type RequestDurations, requestMetricName } from './request-durations.js';
 import { estimateCost, isUrgent, weighWrite } from './write-costs.js';
 
@@ -88,20 +88,16 @@ export class Proposer {
     // users or roles change in the meantime.
     const credentials = caller ? withRevision(this.context.kv().auth, caller) : null;
     const now = clock.now();
-    const start = (leave: Leave): void => {
+    const start = (ticket: Ticket): void => {
       const refusal =
         this.noSpaceAlarm.reserveSpace(kind, request, cost.copiedBytes) ??
         capabilityRefusal(kind, this.context.kv().commandVersion);
       if (refusal) {
-        leave(false);
+        ticket.leave(false);
         return this.#refuse(refusal, done);
       }
       const deadline = now + this.context.requestTimeoutMs;
-      const timed = this.durations.timed(
-        requestMetricName(kind, request),
-        leaving(leave, done),
-        now,
-      );
+      const timed = this.durations.timed(requestMetricName(kind, request), done, now, ticket);
       const sequence = this.pending.add(timed, deadline, consensus.term);
       const payload = encodeCommand(kind, this.pending.bootId, sequence, request, credentials);
       this.#send(sequence, payload, call, deadline);

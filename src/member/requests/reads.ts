@@ -1,4 +1,4 @@
-import type { Leave } from '../../admission/admission.js';
+import type { Ticket } from '../../admission/admission.js';
 import type { Slice, Task, TurnScheduler, WorkClass } from '../../admission/turn-scheduler.js';
 import { oldAuthRevision } from '../../kv/errors.js';
 import type { KeySpaceHash } from '../../kv/hash.js';
@@ -58,41 +58,64 @@ export class ReadBarrier {
    */
   pass(
     done: Done<void>,
-    canSkipApply?: (readIndex: number) => boolean,
+    canSkipApply?: CanSkipApply,
     call: RequestContext = {},
     begunAt = this.context.clock.now(),
   ): void {
-    const { clock, requestTimeoutMs, consensus, admission, lastApplied } = this.context;
-    const deadline = begunAt + requestTimeoutMs;
     call.confirmedAt = Infinity;
-    const start = (leave: Leave): void =>
-      this.node.readIndex(deadline, (readIndex, confirmedAt = clock.now()) => {
-        call.confirmedAt = confirmedAt;
-        if (confirmedAt - begunAt > SLOW_READ_INDEX_MS) this.counts.slow++;
-        if (readIndex === null) {
-          this.counts.failed++;
-          leave(false);
-          done(readError(consensus.isStopped ? 'stopped' : 'late'));
-        } else if (lastApplied() >= readIndex || canSkipApply?.(readIndex) === true) {
-          leave(true);
-          done(null);
-        } else {
-          call.appliedAt = Infinity;
-          this.waiters.add({
-            index: readIndex,
-            term: consensus.term,
-            deadline,
-            resume: (end) => {
-              call.appliedAt = clock.now();
-              leave(end === 'applied');
-              done(end === 'applied' ? null : readError(end));
-            },
-          });
-        }
-      });
-    admission.lanes.reads.enter(call, 1, begunAt, start, done);
+    // Almost all reads start at once, and creating a closure for each would slow them down.
+    const ticket = this.context.admission.lanes.reads.tryEnter(call, 1, begunAt);
+    if (ticket) this.#start(ticket, done, canSkipApply, call, begunAt);
+    else this.#startLater(done, canSkipApply, call, begunAt);
+  }
+
+  #startLater(
+    done: Done<void>,
+    canSkipApply: CanSkipApply | undefined,
+    call: RequestContext,
+    begunAt: number,
+  ): void {
+    const start = (ticket: Ticket) => this.#start(ticket, done, canSkipApply, call, begunAt);
+    this.context.admission.lanes.reads.enter(call, 1, begunAt, start, done);
+  }
+
+  #start(
+    ticket: Ticket,
+    done: Done<void>,
+    canSkipApply: CanSkipApply | undefined,
+    call: RequestContext,
+    begunAt: number,
+  ): void {
+    const { clock, requestTimeoutMs, consensus, lastApplied } = this.context;
+    const deadline = begunAt + requestTimeoutMs;
+    this.node.readIndex(deadline, (readIndex, confirmedAt = clock.now()) => {
+      call.confirmedAt = confirmedAt;
+      if (confirmedAt - begunAt > SLOW_READ_INDEX_MS) this.counts.slow++;
+      if (readIndex === null) {
+        this.counts.failed++;
+        ticket.leave(false);
+        done(readError(consensus.isStopped ? 'stopped' : 'late'));
+      } else if (lastApplied() >= readIndex || canSkipApply?.(readIndex) === true) {
+        ticket.leave(true);
+        done(null);
+      } else {
+        call.appliedAt = Infinity;
+        this.waiters.add({
+          index: readIndex,
+          term: consensus.term,
+          deadline,
+          resume: (end) => {
+            call.appliedAt = clock.now();
+            ticket.leave(end === 'applied');
+            done(end === 'applied' ? null : readError(end));
+          },
+        });
+      }
+    });
   }
 }
+
+type CanSkipApply = (readIndex: number) => boolean;
 
 function readError(end: 'late' | 'stopped'): MemberError {
   if (end === 'stopped') return stoppedError();
@@ -257,10 +280,10 @@ export class Queries {
    */
   #run(call: RequestContext, done: Done<never>, step: () => void): void {
     const { clock, scheduler, admission } = this.context;
-    const start = (leave: Leave): void =>
+    const start = (ticket: Ticket): void =>
       scheduler.run('reads', (call.budget ?? MEMBER_BUDGET).owner, () => {
         step();
-        leave(true);
+        ticket.leave(true);
         return false;
       });
     admission.lanes.lists.enter(call, 1, clock.now(), start, done);
@@ -289,7 +312,7 @@ export class Queries {
       if (result && budget.hasRoom(result.body.length)) return done(null, result);
       const { longLists } = this.context.admission.lanes;
       if (!result && longLists.canStart(budget.owner) && budget.hasRoom(Infinity)) {
-        const start = (leave: Leave): void => this.#stepThrough(read, budget, done, leave);
+        const start = (ticket: Ticket): void => this.#stepThrough(read, budget, done, ticket);
         return longLists.enter(call, 1, this.context.clock.now(), start, done);
       }
       read.close();
@@ -305,22 +328,22 @@ export class Queries {
   #beginLong(call: RequestContext, done: Done<KvResult>, open: OpenRead): void {
     const { budget = MEMBER_BUDGET } = call;
     if (!budget.hasRoom(Infinity)) return budget.whenRoom(() => this.#beginLong(call, done, open));
-    const start = (leave: Leave): void => {
+    const start = (ticket: Ticket): void => {
       if (!budget.hasRoom(Infinity)) {
-        leave(false);
+        ticket.leave(false);
         return this.#beginLong(call, done, open);
       }
       this.applier.read((kv) => {
         const read = opened(open, kv, done);
-        if (read) this.#stepThrough(read, budget, done, leave);
-        else leave(false);
+        if (read) this.#stepThrough(read, budget, done, ticket);
+        else ticket.leave(false);
       });
     };
     this.context.admission.lanes.longLists.enter(call, 1, this.context.clock.now(), start, done);
   }
 
   /** Runs steps until the read ends or its caller has gone away. */
-  #stepThrough(read: SteppedRange, budget: CallBudget, done: Done<KvResult>, leave: Leave): void {
+  #stepThrough(read: SteppedRange, budget: CallBudget, done: Done<KvResult>, ticket: Ticket): void {
     const { scheduler } = this.context;
     const large = this.#large;
     const resume = (): void => scheduler.defer('reads', budget.owner, step);
@@ -335,7 +358,7 @@ export class Queries {
         large.shift();
         large.at(0)?.();
       }
-      leave(true);
+      ticket.leave(true);
       if (result) done(null, result);
       return false;
     };

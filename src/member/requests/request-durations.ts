@@ -1,3 +1,4 @@
+import type { Ticket } from '../../admission/admission.js';
 import { COMMANDS } from '../../kv/command-table.js';
 import { AuthOperation, CommandKind } from '../../kv/commands.js';
 import type { KvResult } from '../../kv/results.js';
@@ -38,10 +39,13 @@ export class RequestDurations extends OutcomeHistograms {
    *
    * @param type see requestMetricName
    * @param arrivedAt the clock reading (ms) at which the request arrived
+   * @param ticket if given, the request leaves its lane when it ends
    */
-  timed(type: string, done: Done<KvResult>, arrivedAt: number): Done<KvResult> {
+  timed(type: string, done: Done<KvResult>, arrivedAt: number, ticket?: Ticket): Done<KvResult> {
     return (error, result) => {
-      this.observe(type, !(error instanceof MemberError), (this.clock.now() - arrivedAt) / 1000);
+      const hasSucceeded = !(error instanceof MemberError);
+      ticket?.leave(hasSucceeded);
+      this.observe(type, hasSucceeded, (this.clock.now() - arrivedAt) / 1000);
       done(error, result);
     };
   }
