@@ -235,6 +235,7 @@ class Lane {
   ): void {
     const { budget } = call;
     const ticket = this.tryEnter(call, weight, now);
+    // A call without a budget always gets a ticket. Testing `budget` only narrows its type.
     if (ticket || !budget) return start(ticket ?? BYPASS);
 
     const { owner } = budget;

@@ -172,7 +172,8 @@ function explainMove(
   if (demoted.some(isStopping)) return 'a voter is stopping';
   if (demoted.some(({ isHealthy }) => !isHealthy)) return 'a voter makes no progress';
   const { length } = members.filter(isVoter);
-  if (length !== wanted.length)
+  if (length !== wanted.length) {
     return `changing the number of voters from ${length} to ${wanted.length}`;
+  }
   return 'the change spreads the voters over more zones or hosts';
 }

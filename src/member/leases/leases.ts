@@ -193,13 +193,8 @@ export class Leases {
     const now = clock.now();
     const deadline = now + Math.min(requestTimeoutMs, remainingMs);
     return promised((done) => {
-      const start = (ticket: Ticket): void => {
-        const end: Done<number> = (error, result) => {
-          ticket.leave(!(error instanceof MemberError));
-          done(error, result);
-        };
-        this.#add({ request, deadline, budget, done: end });
-      };
+      const start = (ticket: Ticket) =>
+        this.#add({ request, deadline, budget, done: leaving(ticket, done) });
       admission.lanes.renewals.enter(call, 1, now, start, done);
     });
   }
@@ -270,4 +265,12 @@ export class Leases {
 /** Writes one element of the field `keys` of LeaseTimeToLiveResponse. */
 function writeKey(writer: WireWriter, key: KeyString): void {
   writer.content(5, keyToBytes(key));
+}
+
+/** Wraps `done` so that the request leaves its admission lane when it ends. */
+function leaving<T>(ticket: Ticket, done: Done<T>): Done<T> {
+  return (error, result) => {
+    ticket.leave(!(error instanceof MemberError));
+    done(error, result);
+  };
 }

@@ -63,7 +63,7 @@ export class ReadBarrier {
     begunAt = this.context.clock.now(),
   ): void {
     call.confirmedAt = Infinity;
-    // Almost all reads start at once, and creating a closure for each would slow them down.
+    // This is a hot path, so only a read that must wait allocates a `start` callback.
     const ticket = this.context.admission.lanes.reads.tryEnter(call, 1, begunAt);
     if (ticket) this.#start(ticket, done, canSkipApply, call, begunAt);
     else this.#startLater(done, canSkipApply, call, begunAt);
