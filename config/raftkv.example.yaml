@@ -67,7 +67,7 @@
 # Bootstrap a new cluster if no replica belongs to a cluster. Turn this option off after the first start, so that a lost cluster is not replaced by an empty one.
 # allow-bootstrap: true
 
-# IDs of clusters that are permanently lost. Replicas that have seen one of them may then bootstrap a new cluster. You need to set this option on only one replica, and you can safely leave it set.
+# IDs of clusters that are permanently lost. A replica that has seen a cluster refuses to bootstrap a new one until the old cluster is listed here. You need to set this option on only one replica, and you can safely leave it set.
 # lost-cluster: ''
 
 # Leave the cluster when the member stops. Use it with a temporary data directory.
@@ -95,7 +95,7 @@
 
 # ---- Security ----
 
-# Path to a folder with tls.crt, tls.key and ca.crt, as created by `raftkv certs`. Enables TLS on the client and peer ports. Members then need a certificate, and so do clients unless --client-cert-auth is false. The other TLS options take precedence over this one.
+# Path to a folder with tls.crt, tls.key and ca.crt, as created by `raftkv certs`. Enables TLS on the client and peer ports. Members and clients then need a certificate. To accept clients without one, set --client-cert-auth=false. The other TLS options override --tls-dir.
 # tls-dir: ''
 
 # Path to the TLS certificate for the client port (PEM). In the file, the certificate is followed by its intermediate certificates. The file is reloaded when it changes.
@@ -187,7 +187,7 @@
 # Amount of history to keep: a duration (a plain number means hours) or a number of revisions. 0 keeps the entire history. Default: 1h, or 0 in revision mode.
 # auto-compaction-retention:
 
-# Compare the data of this member with that of the other members before serving clients. The member does not start if the data differs.
+# Before serving clients, check that this member has the same data as the other members. The member does not start if the data differs.
 # initial-corrupt-check: false
 
 # Interval at which the leader compares all data across the members, such as 12h. If the data differs, the leader raises the CORRUPT alarm. 0s disables the check.

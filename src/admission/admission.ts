@@ -21,7 +21,10 @@ export const CAPACITIES = {
   /** The lane for lease revocations, lock releases, compactions and administrative requests. */
   urgentWrites: MAX_WEIGHT / 8,
   renewals: MAX_WEIGHT,
-  /** Linearizable reads. A read occupies this lane only until the leader is confirmed. */
+  /**
+   * Linearizable reads. A read occupies this lane until a majority has confirmed the leader and
+   * this member has applied the entries that the read must see.
+   */
   reads: MAX_WEIGHT,
   /** Range reads. A read occupies this lane only until its first step has run. */
   lists: 16,
@@ -47,9 +50,12 @@ const RESERVE_FACTOR = 4 / 3;
  */
 const SHEDDING_MS = 1_000;
 /**
- * While the member sheds load, it refuses a request from a flooding connection if the request has
- * waited this long to be read. A request from any other connection may wait for half of its own
- * timeout or of the member's request timeout, whichever is shorter.
+ * How long a request may wait to be read from its connection without any risk of being refused for
+ * the delay. After this time, the member refuses the request in either of two cases:
+ *
+ * - The member is shedding load, and many other requests of the connection are waiting too.
+ * - The request has waited for more than half of its own timeout, or more than half of the member's
+ *   request timeout.
  */
 const MAX_UNREAD_MS = 300;
 /** How long `shedCaller` keeps reporting a refusal. */
@@ -243,8 +249,8 @@ class Lane {
     const deadline = now + leftMs;
     const backlog = this.#queue.turnsBefore(owner.path) * this.#meanWeight;
     // If the caller's backlog is too long, refuse either this request or the caller's oldest queued
-    // request, whichever has less time left. The oldest request usually has less, so the caller's
-    // new requests succeed as soon as a flood ends.
+    // request, whichever has less time left. Usually the oldest request is refused, which lets the
+    // caller's new requests succeed as soon as the overload ends.
     const oldestId = backlog > this.#maxBacklog(leftMs, now) ? this.#queue.oldest(owner.path) : 0;
     if (deadline < (this.#waiters.get(oldestId)?.deadline ?? -Infinity)) {
       return fail(this.#refuse(owner, now));
@@ -285,9 +291,9 @@ class Lane {
   }
 
   /**
-   * Returns how long a request may wait. It may wait until its own deadline, but no longer than the
-   * member's request timeout. The purpose of that timeout is to make the client try another member.
-   * The timeout does not apply to a range read that has a deadline of its own.
+   * Returns how long a request may wait. Normally it may wait until its own deadline, but no longer
+   * than the member's request timeout, so that the client tries another member. As an exception, a
+   * range read with a deadline may always wait until that deadline.
    */
   #timeLeft({ remainingMs = Infinity }: AdmittedCall): number {
     const { lanes, options } = this.admission;

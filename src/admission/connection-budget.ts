@@ -38,7 +38,7 @@ interface Place {
   connection: ServedConnection | null;
 }
 
-/** A group of connections: those of all users, of one user, or of one host. */
+/** The connections that belong to one host, to one user, or to all users together. */
 class Group extends CallerTree {
   /**
    * The connections of this group. They are ordered oldest first, except that `longestIdle` moves
@@ -79,11 +79,14 @@ class Group extends CallerTree {
  * the user with the most connections.
  *
  * If the slots for authenticated connections are full when the new connection authenticates, one
- * connection must be closed. Normally it is one of the connections of the user who is logging in.
- * But if any other user has more than twice as many connections, the user with the most connections
- * loses one instead. An idle connection is preferred. If there is none, a busy connection is
- * closed, but only if its user or host has more than twice as many connections as the new
- * connection's user or host. Otherwise the new connection itself is closed.
+ * connection must be closed:
+ *
+ * - The budget first picks a user, normally the one who is logging in. It picks the user with the
+ *   most connections instead if that user has more than twice as many.
+ * - It closes an idle connection of the picked user, if it finds one.
+ * - Otherwise it closes a busy connection, provided that the busy connection's user or host has
+ *   more than twice as many connections as the new connection's user or host.
+ * - As a last resort, it closes the new connection.
  */
 export class ConnectionBudget {
   open = 0;

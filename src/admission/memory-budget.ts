@@ -25,8 +25,9 @@ export const STREAM_BYTES = 4096;
 const MAX_GROWTH_PART = 1 / 2;
 const SMALL_CONNECTION_PART = 1 / 256;
 /**
- * The fraction of the budget that unauthenticated clients may keep even when the budget is full, so
- * that they can still log in.
+ * Unauthenticated clients are evicted first if together they hold more than this fraction of the
+ * budget. Up to this fraction they are treated like any user, so that clients can log in even when
+ * the budget is full.
  */
 const LOGIN_PART = 1 / 64;
 /**
@@ -102,20 +103,25 @@ interface Waiter {
  * Limits the memory that a member uses for clients, across all its ports.
  *
  * Everything that the member holds for a connection is charged to its `ConnectionMemory`: open
- * calls, requests, watches, unread responses. A charge always succeeds. If it takes the budget
- * beyond its limit, a connection is evicted before the charge returns. The budget picks the user
- * who holds the most memory, then that user's largest host, then that host's largest connection.
- * Eviction rejects the connection's requests that have not been executed yet, or closes the
- * connection if it has no such requests. So a user gets no more memory by opening more connections.
+ * calls, requests, watches, unread responses. A charge always succeeds. But if the connections then
+ * hold more than three quarters of the limit, not counting the reserve described below, the budget
+ * evicts connections before the charge returns.
  *
- * A quarter of the limit is reserved for large responses, which wait for room before they are
- * built. A single response may exceed this reserve. While responses are waiting for room, the
- * budget finds the user with the most unread bytes and closes that user's slow-reading connections.
- * While the budget is beyond its limit, any client that reads nothing can be evicted.
+ * To choose a connection, the budget picks the user who holds the most memory, then that user's
+ * largest host, then that host's largest connection. A user therefore gets no more memory by
+ * opening more connections. Eviction rejects requests of the connection that have not been executed
+ * yet. If that frees no memory, it closes the connection.
  *
- * Unauthenticated clients share a quarter of the limit. If they hold more, one of them is evicted.
- * They are also evicted before any authenticated client, because otherwise a user could get more
- * memory by connecting without credentials.
+ * The remaining quarter of the limit is reserved for large responses, which wait for room before
+ * they are built. A single response may exceed this reserve. While responses are waiting for room,
+ * the budget finds the user with the most unread bytes and closes that user's slow-reading
+ * connections. While the total of all charges exceeds the limit, the budget can evict any client
+ * that has stopped reading its large responses.
+ *
+ * Unauthenticated clients may together hold a quarter of the limit. If they hold more, one of them
+ * is evicted. As long as they hold more than `LOGIN_PART` of the limit, any eviction picks them
+ * before authenticated clients, because otherwise a user could get more memory by connecting
+ * without credentials.
  *
  * Invariant: the budget's totals are the sums over the open connections. When a charge returns, the
  * connections hold at most three quarters of the limit, not counting the responses in the reserve,
@@ -485,8 +491,8 @@ export class ConnectionMemory {
 
   /**
    * Charges a response that the client has not read yet. A large response normally counts against
-   * the reserve. The response to a write cannot wait for room in the reserve. If the reserve is
-   * full, such a response is therefore added to `heldBytes`, as a request would be.
+   * the reserve. But the response to a write cannot wait for room, so it may find the reserve full.
+   * It is then added to `heldBytes` instead.
    *
    * @param hadRoom whether `hasRoom` returned true when the work on the response began
    */

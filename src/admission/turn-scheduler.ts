@@ -64,7 +64,7 @@ class Lane {
  * of them runs at least one task. Within a class, owners take turns.
  *
  * Invariant: a task never runs nested inside another task of the same class. Whenever a task is
- * waiting, a turn is open, and an open turn guarantees that the next turn has been scheduled.
+ * waiting, a turn is open and the next turn is already scheduled.
  */
 export class TurnScheduler implements Slice {
   readonly #lanes: Readonly<Record<WorkClass, Lane>> = {

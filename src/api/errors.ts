@@ -19,9 +19,11 @@ export const SERVER_STOPPED = unavailable(EtcdError.stopped);
 
 /*
  * The gRPC status for each error. The code and the text are exactly those of etcd, because clients
- * compare the text. Clients conclude from INVALID_ARGUMENT, NOT_FOUND, FAILED_PRECONDITION,
- * OUT_OF_RANGE, PERMISSION_DENIED and UNAUTHENTICATED that a write was not executed, so a write
- * with an unknown outcome must never end with one of these codes.
+ * compare the text.
+ *
+ * A write with an unknown outcome must never end with one of the following codes, because clients
+ * take them to mean that the write was not executed: INVALID_ARGUMENT, NOT_FOUND,
+ * FAILED_PRECONDITION, OUT_OF_RANGE, PERMISSION_DENIED and UNAUTHENTICATED.
  */
 const STATUSES: Readonly<
   Record<

@@ -1,6 +1,9 @@
 /*
  * The file names of backups show which backup has the newest data, so a restore can choose a backup
  * without opening any file. The time in a name is meant for human readers (docs/design/backups.md).
+ *
+ * A name includes the backup's timeline. A timeline is one continuous history of a cluster's data.
+ * Every bootstrap, restore and repair begins a new one.
  */
 import { groupBy } from '../lib/group-by.js';
 import { formatId, formatPaddedId } from '../lib/ids.js';
@@ -137,11 +140,14 @@ export function scheduledAmong<T extends { readonly name: string }>(files: reado
 }
 
 /**
- * Returns the backups in one store that a restore must consider. A file with a non-standard name,
- * which an operator has chosen, does not show how new its data are. Such a file is ignored if the
- * newest backup with a standard name was stored later. Otherwise the restore waits for an operator
- * to choose. Safety backups are always ignored, because they contain data that an operator has
- * discarded, possibly in another cluster.
+ * Returns the backups in one store that a restore must consider.
+ *
+ * - A backup with a standard name is always included.
+ * - A file with any other name does not show how new its data are. It is left out if it was stored
+ *   before the newest backup with a standard name. Otherwise it is included, and an operator may
+ *   have to choose between the backups.
+ * - A safety backup is never included, because it contains data that an operator has discarded,
+ *   possibly in another cluster.
  */
 export function candidatesAmong<T extends { readonly name: string; readonly modifiedTime: number }>(
   files: readonly T[],
@@ -175,9 +181,10 @@ export function newestOfEach<T extends BackupName>(
 
 /**
  * Returns the newest backup of each timeline, leaving out superseded timelines. A timeline is
- * superseded if a backup of another timeline lists it as `after`. If several backups are returned,
- * only an operator can decide which one to restore. If two timelines list each other, they were
- * running at the same time, so neither supersedes the other.
+ * superseded if a backup of another timeline lists it as `after`. The exception is two timelines
+ * that list each other: they ran at the same time, so neither is superseded.
+ *
+ * If the result has several backups, an operator must choose which one to restore.
  */
 export function lastBackups<T extends BackupName>(backups: readonly T[]): T[] {
   const links = backups.flatMap(({ timelineId, after }) => after.map((id) => [timelineId, id]));

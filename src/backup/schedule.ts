@@ -116,7 +116,10 @@ export class ScheduledBackups {
   /** When the store was last listed, and when each backup in it had begun. */
   #listed = { at: -Infinity, begunAt: new Map<string, number>() };
   #latest: TimedBackup | undefined;
-  /** The backups that a restore would use instead of `#latest`, or would have to choose between. */
+  /**
+   * The backups that compete with `#latest`. A restore would either prefer them, or ask an operator
+   * to choose.
+   */
   #rivals: { readonly name: string }[] = [];
   #error: { readonly text: string; readonly at: number } | null = null;
   /**
@@ -232,9 +235,9 @@ export class ScheduledBackups {
       const err = asError(thrown);
       this.counts.failed++;
       this.#error = { text: err.message, at: clock.now() };
-      // Do not mark the backups as failing if the only cause is that there is no leader.
-      // `raftkv status` reports a missing leader separately, and it must not say that backups are
-      // failing once there is a leader again.
+      // Do not mark the backups as failing if the only cause is that there is no leader. `raftkv
+      // status` reports a missing leader separately. The mark would last until the next attempt,
+      // even if a leader were elected before then.
       this.#isFailing ||= err.message !== NO_LEADER;
       logger.error({ err, directory: this.plan.directory }, 'backup failed, retrying later');
       return Infinity;
@@ -358,8 +361,8 @@ export class ScheduledBackups {
 
   /**
    * Rejects unless this member's data are current. A member without a leader may have old data or
-   * none, and its backups would replace good ones. The same applies to a member whose data differ
-   * from the other members' data.
+   * none. While the alarm CORRUPT is active, the data may be wrong. Backups of such data would
+   * displace good backups.
    */
   async #requireCurrentData(): Promise<void> {
     await new Promise<void>((resolve, reject) => {

@@ -39,7 +39,8 @@ export async function openLocation(location: string, keyPath: string, signal: Ab
 
 /**
  * Lists scheduled backups and other backup files. `isNewest` marks the backup that a restore would
- * use, or the candidates among which an operator would have to choose.
+ * use. If the newest backup cannot be determined, all candidates are marked, and an operator must
+ * choose one.
  */
 export async function listBackups(store: BackupStore) {
   const { candidatesAmong, isBackupName, parseBackupName } = await import('../backup/names.js');

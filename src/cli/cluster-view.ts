@@ -28,7 +28,7 @@ export interface MemberView extends DescribedMember {
    * The member's first client URL. Empty if the member has not started yet, or serves no clients.
    */
   readonly endpoint: string;
-  /** Whether the member responds to its peers, or at least to this command. */
+  /** True if the member responds to its peers, or to a direct request from this command. */
   readonly isRunning: boolean;
   /** Why the member's status is missing. */
   readonly error: string;
@@ -187,9 +187,9 @@ async function throwIfWaiting(globals: Globals): Promise<void> {
 }
 
 /**
- * Throws a more helpful error if a login has failed because the cluster cannot commit. The error
- * names the missing voters. They are fetched with the MissingVoters call, which needs no login.
- * Does nothing if the login has failed for another reason.
+ * If a login has failed because the cluster cannot commit, throws an error that names the missing
+ * voters. The names come from the MissingVoters call, which needs no login. Does nothing if the
+ * login has failed for another reason.
  */
 async function throwIfLoginLacksQuorum(globals: Globals, thrown: unknown): Promise<void> {
   const isLeaderless = hasReason(thrown, 'NO_LEADER');

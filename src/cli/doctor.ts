@@ -237,9 +237,10 @@ async function checkPorts(config: ServerConfig): Promise<Finding[]> {
 }
 
 /**
- * Tries to connect to the addresses in --join or, if there are none, to the other members. The
- * server's options may still list members that were removed from the cluster, so the advice for an
- * unreachable peer warns against restarting a removed member.
+ * Tries to connect to the addresses in --join or, if there are none, to the other members.
+ *
+ * Addresses that come from the options may belong to members that were removed from the cluster. If
+ * such an address is unreachable, the advice mentions that possibility.
  *
  * @param members the current members, if the cluster has answered
  */
@@ -261,7 +262,7 @@ function checkPeers(config: ServerConfig, members: ClusterCheck['members'], time
   const current = members?.map((one) => ({ name: shownName(one), peerURLs: one.peerUrls }));
   // A member with data does not use --initial-cluster, so an error in that option does not matter.
   const peers = current ?? (bootstrap instanceof ConfigError ? [] : bootstrap.members);
-  const advice = current ? '' : 'unless it was removed from the cluster, ';
+  const advice = current ? '' : 'if it is still a member of the cluster, ';
   const ownUrls = toUrls(config.initialAdvertisePeerUrls);
   return Promise.all(
     peers

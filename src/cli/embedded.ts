@@ -17,8 +17,8 @@ export const embeddedFlags = {
 } satisfies Flags;
 
 /**
- * The flags that cannot be combined with an embedded member. They would select another member, or
- * wrongly suggest that a user's permissions apply.
+ * The flags that cannot be combined with an embedded member. Either they would select another
+ * member, or they would suggest a login, although the command has all permissions.
  */
 const CONFLICTING = ['endpoints', 'discovery-srv', 'user', 'auth-jwt-token'];
 /**
@@ -31,8 +31,8 @@ const localMembers = () => import('../embed/local-client.js');
 
 /**
  * Returns the data directory of the embedded member, or null if the command uses --endpoints. Also
- * returns the command line, from which --data-dir is removed if that flag has selected the embedded
- * member.
+ * returns the command line. If --data-dir was used to select the embedded member, the returned
+ * command line omits that flag.
  *
  * @throws Failure, or ConfigError if --embedded does not find exactly one member
  */

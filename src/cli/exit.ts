@@ -10,8 +10,8 @@ const EXIT_TIMEOUT_MS = 5_000;
 
 /**
  * The FFI library koffi has an exit handler that syncs stdout and stderr, and deadlocks if the sync
- * fails. To avoid that, this function makes the process replace stdout and stderr with the null
- * device at exit, if they are redirected to files.
+ * fails. To avoid the deadlock, this function registers its own exit handler for each of the two
+ * streams that is redirected to a file. That handler replaces the file with the null device.
  */
 export function releaseOutputFilesAtExit(): void {
   // koffi is loaded only on Linux.
@@ -30,16 +30,18 @@ export function releaseOutputFilesAtExit(): void {
 }
 
 /**
- * Starts a watchdog process that kills this process unless this process exits soon. A timer would
- * not work, because Node.js runs no timers while it waits for its thread pool on exit, and a disk
- * write may hang in that pool. A blocked write of a log message would also keep a timer from
- * running.
+ * Starts a watchdog process that kills the server if the server has not exited within
+ * EXIT_TIMEOUT_MS.
+ *
+ * A timer would not work. On exit, Node.js waits for its thread pool without running timers, and
+ * a disk write may hang in that pool. Writing a log message can also block the main thread.
  */
 export function startExitWatchdog(): void {
-  // `cat` reads a pipe from this process, so `cat` ends when this process does. The watchdog
-  // inherits the open files of LevelDB and keeps them open, so it must exit quickly after this
-  // process. That is why it is a shell script, which exits within milliseconds. If the `timeout`
-  // command is not installed, the watchdog does nothing.
+  // `cat` reads a pipe from the server, and ends when the server exits. If the `timeout` command is
+  // not installed, the watchdog does nothing.
+  //
+  // The watchdog inherits LevelDB's open files, and must release them soon after the server exits.
+  // It is a shell script because a shell exits within milliseconds.
   const script =
     `timeout ${EXIT_TIMEOUT_MS / 1000} cat; ` +
     `case $? in 124 | 143) kill -KILL ${process.pid} ;; esac`;

@@ -33,9 +33,8 @@ export async function readConfig({ args: [file], serverFlags }: Invocation) {
 export function ownEndpoint(config: ServerConfig): string {
   const [at] = config.advertiseClientUrls;
   if (at === undefined || !isWildcard(at.host)) return at?.url ?? '';
-  // If a replica's client URL has a wildcard address, the replica advertises the host of its peer
-  // URL instead. If that host is a wildcard too, it advertises its own address. Do the same here,
-  // but use localhost in the second case.
+  // A replica replaces a wildcard host in its client URL with the host of its peer URL, so do the
+  // same here. If the peer URL has a wildcard host too, use localhost.
   const named = config.initialAdvertisePeerUrls.find(({ host }) => !isWildcard(host));
   return withHost(at, named?.host || 'localhost').url;
 }

@@ -204,8 +204,8 @@ const REDRAW_MS = 200;
 const ERASE = '\r\x1b[K';
 
 /**
- * Whether a progress line is being shown. If so, a nested `withProgress` does not show another
- * line.
+ * Whether a progress line is being shown. It keeps a nested call of `withProgress` from showing a
+ * second line.
  */
 let isShown = false;
 

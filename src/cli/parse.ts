@@ -82,7 +82,7 @@ export function parseCommandLine(words: readonly string[], syntax: Syntax): Comm
 function parseWords(words: readonly string[], syntax: Syntax): CommandLine | null {
   const { flags, server } = syntax;
   // Tell yargs that every flag takes one value. Include the flag names that occur in `words`,
-  // because the server also accepts former names of its flags, which are not in `flags`.
+  // because `flags` does not contain the server's flags or their former names.
   const names = [...Object.keys(flags), ...words.map(nameIn)];
   const aliases = Object.entries(flags).map(([name, { alias = [] }]) => [name, alias] as const);
   const { argv, error } = parser.detailed(

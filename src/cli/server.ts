@@ -153,8 +153,9 @@ async function serve(
     aborted.abort();
   };
   let server: Server;
-  // This is called again whenever the process replaces its member with a new one, for example after
-  // it rejoins the cluster. The old member may never have become ready.
+  // Logs that the member is ready, and notifies systemd. This function also runs after the process
+  // has replaced its member, for example to rejoin the cluster, because the previous member may
+  // never have become ready.
   const reportReady = (): void =>
     void server.ready.then(() => {
       const { term, leaderId } = server.member.status();
@@ -213,8 +214,11 @@ async function serve(
 
 /**
  * Returns a function that tells systemd that the member is ready, as a unit with `Type=notify`
- * requires. The function calls libsystemd directly, because Node.js has no Unix datagram sockets,
- * and by default systemd ignores notifications from a helper process such as `systemd-notify`.
+ * requires.
+ *
+ * The function calls libsystemd directly. Node.js cannot send the notification itself, because it
+ * has no Unix datagram sockets. A helper such as `systemd-notify` would not work either, because by
+ * default systemd accepts notifications only from the main process.
  *
  * @throws ConfigError if the library cannot be loaded, because systemd would wait forever
  */
@@ -307,10 +311,13 @@ const IDLE_COLLECTION_MS = 2_000;
 
 /**
  * Limits V8's semi-space to 8 MiB, as `--max-semi-space-size=8` would. That flag cannot be set
- * here, because V8 reads it only when the process starts. Even below that limit, the semi-space may
- * grow only while the member is busy. Otherwise the objects created during startup would cause V8
- * to double it. On Node.js 20 this function does nothing, because the limit would slow the member
- * down too much. See docs/decisions/0014.
+ * here, because V8 reads it only when the process starts.
+ *
+ * The function also keeps the semi-space from growing while the member is idle. Otherwise, the
+ * objects created during startup would cause V8 to double the semi-space.
+ *
+ * On Node.js 20 this function does nothing, because the limit would slow the member down too much.
+ * See docs/decisions/0014.
  *
  * @returns a function to call when the member has started
  */
@@ -355,7 +362,7 @@ function wasRemoved(error: Error): boolean {
 
 /**
  * The signals that stop the member. When one arrives, the member shuts down gracefully. If another
- * arrives during the shutdown, the process exits immediately. On Windows, they are caused by
- * Ctrl-C, Ctrl-Break, and closing the console.
+ * arrives during the shutdown, the process exits immediately. On Windows, these signals are caused
+ * by Ctrl-C, Ctrl-Break, and closing the console.
  */
 const STOP_SIGNALS = IS_WINDOWS ? ['SIGINT', 'SIGBREAK', 'SIGHUP'] : ['SIGTERM', 'SIGINT'];

@@ -23,8 +23,8 @@ import type { Answer, CallOptions, Login, Token } from './types.js';
 const BACKOFF = { firstMs: 25, maxMs: 200 };
 /**
  * The client has a budget for retrying calls that an overloaded member has refused. Each retry
- * costs 1, and each successful call adds RETRIES_PER_SUCCESS to the budget. This limits the extra
- * load from retries to that fraction of the successful calls.
+ * costs 1, and each successful call adds RETRIES_PER_SUCCESS to the budget. In the long run, the
+ * client therefore sends at most RETRIES_PER_SUCCESS retries per successful call.
  */
 const MAX_RETRY_BUDGET = 10;
 const RETRIES_PER_SUCCESS = 0.1;
@@ -83,9 +83,10 @@ export class Calls {
 
   /**
    * Sends a request to the next endpoint. As long as the attempts fail with `retryable` errors, it
-   * tries the other endpoints in turn. When all endpoints have failed, the call starts over if a
-   * member had no leader or if `waitForReady` is set. After a `too many requests` error, the call
-   * backs off before it tries the next endpoint. Rejects with ClientError.
+   * tries the other endpoints in turn. When all endpoints have failed, the call starts over,
+   * provided that `waitForReady` is set or a member reported that it has no leader. After a
+   * `too many requests` error, the call backs off before it tries the next endpoint. Rejects with
+   * ClientError.
    */
   async call<Message, Response>(
     method: Method<Message, Response>,

@@ -122,7 +122,7 @@ const STREAM_REFUSED = 'Stream refused by server';
 
 /**
  * Error messages that prove that a write was not executed. The client has to check the message,
- * because the status code of these errors does not prove it.
+ * because the same status codes are also used for writes whose outcome is unknown.
  */
 const NOT_APPLIED = [
   EtcdError.noLeader,

@@ -181,8 +181,8 @@ export class GrpcChannel implements Channel {
 
   /**
    * Finds out why the connection failed. A gRPC channel does not expose the reason, but the error
-   * of a failed call does, so this method makes a call. It uses the Status RPC, which has no side
-   * effects in case the call succeeds.
+   * of a failed call does, so this method makes a call. It uses the Status RPC, so that the call is
+   * harmless if it happens to succeed.
    */
   async #connectionError(): Promise<string> {
     const call = { path: MaintenanceService.Status.path, timeoutMs: CONNECTION_ERROR_MS };

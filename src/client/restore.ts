@@ -11,7 +11,7 @@ import { ignoreReason } from './errors.js';
 
 /**
  * The backup is uploaded in parts of this size. The size is a multiple of the block size in
- * src/kv/restore.ts, and is below the limit that any member has on incoming messages.
+ * src/kv/restore.ts, and is below every member's size limit for incoming messages.
  */
 export const PART_BYTES = 256 * 1024;
 /**

@@ -37,8 +37,8 @@ export interface CallOptions {
    */
   readonly isIdempotent?: boolean;
   /**
-   * If true, a member without a leader rejects the call. Default: true, except for methods that
-   * only report on the member that answers, such as `status`.
+   * If true, a member without a leader rejects the call. Default: true, except for methods such as
+   * `status`, which a member answers without involving other members.
    */
   readonly requireLeader?: boolean;
 }

@@ -208,9 +208,9 @@ export class ResumingWatcher implements Watcher {
   }
 
   /**
-   * Handles a progress notification. A notification that the client has requested does not advance
-   * the revision at which the watch resumes, because etcd before 3.4.25 sends such notifications
-   * too early.
+   * Handles a progress notification. If the client requested the notification, the revision at
+   * which the watch resumes stays unchanged. The reason is that etcd before 3.4.25 can answer a
+   * progress request before it has sent all events up to the reported revision.
    *
    * @param isRequested whether the client asked for this notification
    */

@@ -7,8 +7,8 @@ import { ConfigError } from './errors.js';
 
 /**
  * Returns `path` if the member may read that file. Otherwise, returns the path of the copy that
- * systemd has made of the file, if there is one. This allows a private key to be readable only by
- * root, while the same configuration works both inside and outside the systemd unit.
+ * systemd has made of the file, if there is one. Access to a private key can then be restricted to
+ * root, and the same configuration works both inside and outside the systemd unit.
  *
  * The copy is a systemd credential whose name is the path with each `/` replaced by `_`.
  * `LoadCredential=etc_raftkv:/etc/raftkv` gives such names to all files below `/etc/raftkv`. A copy

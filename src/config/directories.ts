@@ -35,8 +35,8 @@ export function prepareDataDir(path: string, option = '--data-dir'): void {
 }
 
 /**
- * Whether other users can access the directory. That matters because it contains keys, values and
- * password hashes.
+ * Whether other users can access the directory. They should not, because a data directory contains
+ * keys, values and password hashes.
  */
 export function isExposed(path: string): boolean {
   return modeOfOthers(statSync(path)) !== 0;

@@ -4,9 +4,9 @@ import { didYouMean } from './names.js';
 import { boolean, type Given } from './option.js';
 
 /**
- * The feature gates of etcd 3.7. Each gate maps to the flag of the equivalent option or, if there
- * is none, to a boolean that says whether raftkv has the feature. The two gates that map to a flag
- * are at the stage ALPHA.
+ * The feature gates of etcd 3.7. If raftkv has an equivalent option, the gate maps to that option's
+ * flag. Otherwise, it maps to a boolean that says whether raftkv has the feature. The two gates
+ * that map to a flag are at the stage ALPHA.
  */
 const GATES = {
   CompactHashCheck: 'compact-hash-check-enabled',

@@ -17,16 +17,17 @@ const SECTIONS: Readonly<Record<string, (key: string) => string>> = {
 };
 
 /**
- * etcd ignores unknown keys, and uses the last value of a repeated key. raftkv does the same and
- * logs a warning. However, it fails if an unknown key looks like a misspelled option, or if an
- * unknown or repeated key contains one of these words, because such a mistake could expose or lose
- * data.
+ * An unknown or repeated key is an error if it contains one of these words, because such a mistake
+ * could expose or lose data. An unknown key that looks like a misspelled option is an error too.
+ *
+ * In all other cases, raftkv logs a warning and behaves like etcd: it ignores an unknown key, and
+ * uses the last value of a repeated key.
  */
 const SAFETY_WORDS = new RegExp(
   [
     'allow|audit|auth|ca-file|cert|cipher|cors|crl|key|listen|passw|secret|secur|ssl|tls|whitelist',
     'backup|cluster|corrupt|dir|discovery|join|name|peer|restore|retention',
-    '<<', // a merge key of YAML, which may stand for any of them
+    '<<', // YAML's merge key, which can insert any other key
   ].join('|'),
   'i',
 );

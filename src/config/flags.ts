@@ -34,10 +34,11 @@ export function etcdVariables({ given }: GatheredOptions): string[] {
 }
 
 /**
- * Environment variables that are ignored because they are not server options. They are the
- * variables of the command-line client, those that Kubernetes sets for a Service named raftkv or
- * etcd, those in etcd's container images, and those that the commands `watch` and `lock` pass to
- * the program that they run.
+ * Environment variables that are ignored because they are not server options:
+ * - variables of the command-line client
+ * - variables that Kubernetes sets for a Service named raftkv or etcd
+ * - variables in etcd's container images
+ * - variables that the commands `watch` and `lock` pass to the user's program
  */
 const OTHER_VARIABLES = [
   /^RAFTKV_(ENDPOINTS|DIAL_TIMEOUT|COMMAND_TIMEOUT|WRITE_OUT|HEX|WATCH_.*)$/,

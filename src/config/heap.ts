@@ -6,8 +6,9 @@ import { ConfigError } from './errors.js';
 const MIB = 2 ** 20;
 
 /**
- * Keys and leases may use this fraction of what remains of V8's old generation after subtracting
- * PROGRAM_MIB. The rest is needed as headroom for two reasons: deleting all keys in one request
+ * The memory limit for keys and leases, as a fraction of (V8's old generation - PROGRAM_MIB).
+ *
+ * The remaining memory is needed as headroom for two reasons: deleting all keys in one request
  * doubles the memory that they need, and a snapshot is loaded while the old keys are still in
  * memory.
  */
@@ -32,9 +33,9 @@ export const MIN_CONTAINER_BYTES = 256 * MIB;
 /** The memory that a member needs outside V8's old generation when clients write large values. */
 const OUTSIDE_HEAP_MIB = 300;
 /**
- * The old generation may use this fraction of what remains of the container's memory after
- * subtracting OUTSIDE_HEAP_MIB. The rest is left for buffers, caches and garbage, all of which grow
- * as the old generation grows.
+ * The limit for the old generation, as a fraction of (container memory - OUTSIDE_HEAP_MIB). The
+ * remaining memory is left for buffers, caches and garbage, all of which grow as the old generation
+ * grows.
  */
 const HEAP_PART = 0.6;
 /** The old generation may always use at least this fraction of the container's memory. */
@@ -63,16 +64,19 @@ export function heapLimits(containerBytes = containerLimit(), heapMib = oldGener
 }
 
 /**
- * A member may load keys that need up to this many times the memory limit for keys. The NOSPACE
- * alarm is raised only after that limit has been exceeded, so the keys in a data directory or a
- * backup can be above the limit. A member with the same heap size must still be able to load them.
+ * The factor by which keys may exceed their memory limit when a member loads them.
+ *
+ * A data directory or a backup can be above the limit, because the NOSPACE alarm is raised only
+ * after the limit has been exceeded. A member must be able to load such data without a larger heap.
  */
 export const MEMORY_TOLERANCE = 1.5;
 
 /**
  * Throws if the keys that a member is loading need too much memory, so that the member fails with a
- * clear error instead of exhausting its heap. The check ignores the container's memory limit, so
- * that a member with too many keys for its container still starts, and clients can delete keys.
+ * clear error instead of exhausting its heap.
+ *
+ * The check ignores the container's memory limit. A member with too many keys for its container can
+ * therefore start, which allows clients to delete keys.
  * @throws ConfigError
  */
 export function requireHeapFor(memoryBytes: number): void {
@@ -87,14 +91,14 @@ export function requireHeapFor(memoryBytes: number): void {
 }
 
 /**
- * If less memory than this is available, Node.js may already choose a semi-space that is smaller
- * than SEMI_SPACE_MIB, so `threadLimits` sets no limit.
+ * `threadLimits` limits the young generation only if at least this much memory is available. With
+ * less memory, the default semi-space of Node.js may already be smaller than SEMI_SPACE_MIB.
  */
 const LARGE_MACHINE_BYTES = 4096 * MIB;
 
 /**
  * The limits for the thread of an embedded member. By default, Node.js 24 would give the thread a
- * young generation four times as large as the one set here, without making it faster.
+ * young generation four times as large as the one set here, which would not make the member faster.
  */
 export function threadLimits(): ResourceLimits {
   const isLarge = Math.min(totalmem(), containerLimit()) >= LARGE_MACHINE_BYTES;

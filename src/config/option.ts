@@ -16,8 +16,8 @@ export const DAY = 86_400_000;
  */
 export interface Definition {
   /**
-   * The name of the flag. If etcd has the same option, this is etcd's name for it. By default, the
-   * name is the option's key in kebab case and without the unit: `shutdownGraceMs` becomes
+   * The name of the flag. If etcd has the same option, the names must match. By default, the name
+   * is the option's key in kebab case and without the unit: `shutdownGraceMs` becomes
    * `shutdown-grace`.
    */
   readonly flag?: string;

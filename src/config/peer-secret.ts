@@ -76,8 +76,8 @@ export interface PeerPort extends SecretOptions {
 }
 
 /**
- * If anybody could act as a member through one of the peer URLs, returns that URL and advice on how
- * to protect it. Otherwise returns null.
+ * Looks for a peer URL that is reachable from other machines and accepts unauthenticated peers. If
+ * there is one, returns it with advice on how to protect it. Otherwise returns null.
  */
 export function unprotectedPeerUrl(
   { listenPeerUrls, peerTls, peerSecret, peerSecretFile, peerSecretOptional }: PeerPort,
@@ -121,6 +121,6 @@ function isReadableByOthers(path: string): boolean {
   try {
     return (modeOfOthers(statSync(path)) & 0o007) !== 0;
   } catch {
-    return false; // openPeerSecret reports it
+    return false; // `openPeerSecret` reports a missing or unreadable file
   }
 }

@@ -35,8 +35,8 @@ export function parseAddress(option: string, text: string, isSecure = false): Ho
 }
 
 /**
- * Applies the defaults of a self-managed cluster. They differ from the usual ones so that all
- * replicas can be started with the same options.
+ * Applies the defaults of a self-managed cluster. These defaults allow all replicas to be started
+ * with the same options.
  *
  * @param values the option values, with the usual defaults already filled in
  * @throws ConfigError

@@ -21,7 +21,7 @@ export interface Resolver {
 export const systemResolver: Resolver = {
   async services(name) {
     const records = await resolveService(name);
-    // Sorted by priority and weight, so that all members use the same order.
+    // Preferred targets come first: a lower priority, and then a higher weight (RFC 2782).
     return records
       .toSorted((a, b) => a.priority - b.priority || b.weight - a.weight)
       .map(({ name: host, port }) => ({ host: host.replace(/\.$/, ''), port }));

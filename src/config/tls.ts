@@ -234,7 +234,7 @@ function* peerCertificateWarnings(
     yield (
       `${clientCert.option} ${clientCert.path}: the other members will reject this member, ` +
       `because ${reason}; use another certificate, ` +
-      `or allow this one on all members with ${names.peerCertAllowedCn}`
+      `or allow this certificate on all members with ${names.peerCertAllowedCn}`
     );
   } catch {
     // An unreadable certificate is reported when it is loaded.

@@ -54,8 +54,8 @@ export const IGNORED: readonly (readonly [flags: string, reason: string])[] = [
 ];
 
 /**
- * Flags of etcd that raftkv rejects, unless their value turns the feature off. Ignoring them would
- * be unsafe: a member could then accept any client, or bootstrap a cluster of its own.
+ * Flags of etcd that raftkv rejects. A value that turns the feature off is accepted. Ignoring other
+ * values would be unsafe: a member could then accept any client, or bootstrap a cluster of its own.
  */
 export const REJECTED: typeof IGNORED = [
   [
@@ -115,8 +115,8 @@ export function* removeUnsupported(given: Map<string, Given>): Iterable<string> 
     const reason = reasonToIgnore(flag, value, given);
     if (reason === null) continue;
     given.delete(flag);
-    // Do not warn about `--logger`. Many configurations set it, although the only logger that etcd
-    // offers is zap.
+    // Do not warn about `--logger`. Many configurations set it, and it has no effect in etcd
+    // either, because zap is etcd's only logger.
     if (flag !== 'logger') yield `${value.place} has no effect: ${reason}`;
   }
   yield* removeObsoleteSuites(given);

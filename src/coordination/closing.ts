@@ -24,7 +24,7 @@ export class Closing {
   readonly #ended = new AbortController();
   /** Fires in step 1. Its reason is a COORDINATION_CLOSED error. */
   readonly begun: AbortSignal = this.#begun.signal;
-  /** Fires with the same reason as `begun`. */
+  /** Fires in step 3, with the same reason as `begun`. */
   readonly ended: AbortSignal = this.#ended.signal;
   /** The locks, leaderships, claims of `once`, jobs and assignments that step 2 waits for. */
   readonly #held = new Set<{ readonly name: string }>();

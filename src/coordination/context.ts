@@ -103,9 +103,9 @@ export interface RecordLease {
   /** The number of times that the lease was chosen for a record. */
   uses: number;
   /**
-   * Revokes the lease. The coordinator calls this when it closes, to clean up a lease that was
-   * never used. It does not call this if a write that attaches a record to the lease has been sent,
-   * or if the lease is no longer shared.
+   * Revokes the lease. When the coordinator closes, it calls this method for each unused lease that
+   * is still in `recordLeases`. A lease counts as used as soon as the write of its first record has
+   * been sent.
    */
   close(): Promise<void>;
 }
@@ -173,8 +173,8 @@ export class Operation {
   readonly #removeListeners: (() => void) | undefined;
 
   /**
-   * @param others signals that end the operation, in addition to those of the caller and the
-   *   coordinator
+   * @param others signals that end the operation, in addition to the caller's signal and the
+   *   coordinator's signal
    */
   constructor(
     readonly context: Context,

@@ -302,13 +302,13 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
    *
    * The work counts as done only if `work` returns without throwing. If `work` throws, this call
    * rejects with that error. If `work` throws or its process dies, a waiting or later call runs the
-   * work again, so `work` must tolerate the partial results of an earlier attempt. If `work` stops
-   * before it has finished, it must throw, or it would count as done. For work that must be
-   * completed even if no call is waiting, use {@link Coordinator.job}.
+   * work again, so `work` must tolerate the partial results of an earlier attempt. To stop early,
+   * `work` must throw, because returning marks the work as done. For work that must be completed
+   * even if no call is waiting, use {@link Coordinator.job}.
    *
    * @throws {@link CoordinationError} `COORDINATION_TIMEOUT` after `waitMs`;
-   *   `COORDINATION_LEASE_LOST` with `maybeApplied` if `work` has returned, but another client may
-   *   run it too
+   *   `COORDINATION_LEASE_LOST` with `maybeApplied` if `work` has returned, but the claim was lost
+   *   or the completion could not be recorded. Another client may then run the work too
    * @example
    * ```ts
    * await coordinator.once('invoices/2026-12-24', ({ signal }) => sendInvoices({ signal }));
@@ -474,10 +474,10 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
   }
 
   /**
-   * Closes the coordinator gracefully. It ends watches and waiting calls, and aborts the signals of
-   * locks and of the work that `lead`, `once` and `assign` are running. Then it waits up to
-   * `closeGraceMs` for running work to end and for the locks to be released. During that time, the
-   * work can still read and write keys. Finally it revokes all leases, which takes at most two
+   * Closes the coordinator gracefully. It ends watches and waiting calls, aborts the signal of each
+   * lock, and aborts the work that `lead`, `once`, `job` and `assign` are running. Then it waits up
+   * to `closeGraceMs` for running work to end and for the locks to be released. During that time,
+   * the work can still read and write keys. Finally it revokes all leases, which takes at most two
    * seconds.
    *
    * This method never rejects, and is safe to call more than once. Do not await it inside a `work`

@@ -144,8 +144,8 @@ export class KeyStore<T, Input> {
         const { header } = await sendPut(operation, key, bytes, leaseId, options);
         return { revision: header.revision };
       } catch (thrown) {
-        // Revoke the lease that was granted for this put, unless the put may have been applied:
-        // revoking would then delete the key.
+        // Revoke the lease that was granted for this put. If the put may have been applied, keep
+        // the lease, because revoking it would delete the key.
         const maybeApplied = thrown instanceof ClientError && thrown.maybeApplied;
         if (ttlMs !== undefined && !maybeApplied) void revoke(this.context, leaseId);
         return rethrowAsLost(thrown);

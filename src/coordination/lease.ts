@@ -22,7 +22,7 @@ const RETRY_DELAY_MS = 100;
 /** The timeout for revoking a lease. */
 const REVOKE_TIMEOUT_MS = 2_000;
 
-/** The default TTL of leases, such as those of locks, elections and registrations. */
+/** The default lease TTL for locks, elections, registrations and other recipes. */
 const DEFAULT_TTL_MS = 10_000;
 
 /** A lease that renews itself until it is closed or lost. Its keys are deleted when it ends. */

@@ -79,8 +79,8 @@ export class LinkChannel implements Channel {
   }
 
   /**
-   * Waits until the member accepts calls. It accepts none while another process is taking it over,
-   * or while its own process is suspended.
+   * Waits until the member accepts calls. Calls are not possible while another process is taking
+   * the member over, or while the process that runs the member is suspended.
    */
   async ready(timeoutMs: number, signal?: AbortSignal): Promise<void> {
     const isConnected = () => this.isConnected;

@@ -69,8 +69,8 @@ export class MemberLink extends EventEmitter<LinkEvents> implements Link {
   }
 
   /**
-   * Creates a link, and resolves when the member accepts calls. Before rejecting, it waits until
-   * the link's thread has ended.
+   * Creates a link, and resolves when the member accepts calls. If the link has started a worker
+   * thread, this method waits for that thread to end before it rejects.
    * @throws the startup error, or the reason of `signal`
    */
   static async open(
@@ -107,8 +107,8 @@ export class MemberLink extends EventEmitter<LinkEvents> implements Link {
   }
 
   /**
-   * Tells the member that this node is closing. If the member is about to stop, it then waits until
-   * this node has finished closing.
+   * Tells the member that this node is closing. Before a member stops, it waits up to
+   * CLOSING_WAIT_MS for closing nodes to disconnect.
    */
   announceClose(): void {
     this.#isClosing = true;
@@ -116,10 +116,11 @@ export class MemberLink extends EventEmitter<LinkEvents> implements Link {
   }
 
   /**
-   * Disconnects, and stops the member if it runs in the thread of this link.
+   * Disconnects from the member. If this link started the worker thread that runs the member, this
+   * method also stops the member.
    * @returns false if the member has not stopped in time
-   * @throws the error that the member's thread ended with, unless the link has already emitted
-   *   `failed`
+   * @throws the worker thread's error, if the thread fails. If the link has already emitted
+   *   `failed`, that error is ignored
    */
   async close(timeoutMs: number): Promise<boolean> {
     this.#end(null);

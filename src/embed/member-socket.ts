@@ -148,10 +148,9 @@ async function listenAt(path: string, onConnection: (socket: Socket) => void): P
 }
 
 /**
- * Removes the file at `link`. If it is a symbolic link, this also removes the socket that it points
- * to and that socket's temporary directory, unless a member still listens there. A member can still
- * be listening if the data directory is a copy, because the copied link points to the socket of the
- * original member.
+ * Removes the file at `link`. If the file is a symbolic link, this function also removes the target
+ * socket and its temporary directory. The socket is kept if a member still listens on it. That can
+ * happen in a copy of a data directory, where the link points to the original member's socket.
  */
 async function removeSocket(link: string): Promise<void> {
   const path = await readlink(link).catch(() => null);

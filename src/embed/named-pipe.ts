@@ -5,9 +5,9 @@
  *
  * The two sides therefore authenticate each other. A file in the data directory holds the name of
  * the pipe and a random password for each side. The caller sends its password first, and the
- * listener sends nothing until it has checked that password. An attacker who takes over the name
- * receives the caller's password, but that password is useless, because the only listener that
- * accepted it no longer exists.
+ * listener sends nothing until it has checked that password. An attacker who takes over a dead
+ * listener's pipe name receives the caller's password. That password is useless, because each new
+ * listener generates new passwords.
  */
 import { randomBytes, timingSafeEqual } from 'node:crypto';
 import { once } from 'node:events';

@@ -59,8 +59,8 @@ export interface ClusterOptions {
   /**
    * A secret of at least 32 random characters. The replicas use it to authenticate each other and
    * to encrypt their traffic. To rotate the secret, add the new one as a second line of this
-   * string. This option is required unless the node has `peerSecretFile` or peer certificates, or
-   * listens only on loopback.
+   * string. You can omit this option if the node has `peerSecretFile`, has peer certificates, or
+   * listens only on loopback. Otherwise it is required.
    */
   readonly secret?: string | undefined;
   /**
@@ -77,11 +77,13 @@ export interface ClusterOptions {
   readonly allowBootstrap?: boolean;
 }
 
-/** The options of startNode. The defaults are those of `raftkv server`, except for the URLs. */
+/**
+ * The options of startNode. Except for the URLs, they have the same defaults as in `raftkv server`.
+ */
 export interface NodeOptions extends ServerOptions {
   /**
    * The name of the member. If `initialCluster` is set, it must contain this name. If `cluster` is
-   * set, the default is the host name, followed by the peer port unless that port is 2380.
+   * set, the default is the host name. A peer port other than 2380 is appended to that default.
    */
   readonly name?: string;
   /**
@@ -107,9 +109,9 @@ export interface NodeOptions extends ServerOptions {
    * URLs to listen on for peers. The default is `advertisePeerUrls`, but a single-member cluster
    * does not listen for peers by default.
    *
-   * If `cluster` is set, the default is to listen on all addresses of this machine, or only on
-   * loopback if `discover` lists only loopback addresses. The port is taken from
-   * `advertisePeerUrls` or, failing that, from `discover`. If neither has a port, it is 2380.
+   * If `cluster` is set, the default is to listen on all addresses of this machine. If every
+   * address in `discover` is a loopback address, the default is loopback instead. The port is taken
+   * from `advertisePeerUrls` or, failing that, from `discover`. If neither has a port, it is 2380.
    */
   readonly listenPeerUrls?: readonly string[];
   /** URLs to listen on for clients that connect over the network. Default: none. */

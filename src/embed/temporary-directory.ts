@@ -15,8 +15,8 @@ import type { ServerConfig } from '../config/server-config.js';
 import { hasEmbeddedMember, makePrivate, nodesDirectory, ownFile } from './member-socket.js';
 
 /**
- * Returns a path that is the same for all processes that would run the same member. It is short
- * because socket paths have a length limit.
+ * Returns the path of a replica's temporary data directory. Processes with the same member name and
+ * peer listen URLs get the same path. The path is short because socket paths have a length limit.
  */
 export function temporaryDirectory({ name, listenPeerUrls }: ServerConfig): string {
   const member = JSON.stringify([name, listenPeerUrls.map(({ url }) => url)]);
@@ -57,7 +57,7 @@ export function pathsIn(directory: string): string[] {
       .sort()
       .map((name) => join(directory, name));
   } catch {
-    return []; // prepareTemporaryDirectory reports what matters
+    return []; // prepareTemporaryDirectory reports an unusable directory
   }
 }
 

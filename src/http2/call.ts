@@ -244,8 +244,8 @@ export abstract class Call implements CallContext, SendingCall {
         'cancelling a call failed unexpectedly',
       );
     }
-    // Drop the headers. The handler may keep a reference to the call for a while, although the
-    // call's memory is no longer charged to the budget.
+    // Free the headers now. Their memory is no longer charged to the budget, but the handler may
+    // keep the call object alive for a while.
     this.head = NO_HEADERS;
   }
 

@@ -19,8 +19,7 @@ export interface CallConnection {
   /** Sends the end of the request. */
   endRequest(call: ClientCall): void;
   /**
-   * Called when the call has ended. Resets the stream, unless the whole request has been sent and
-   * the server has ended the stream.
+   * Called when the call has ended. Resets the stream if either side has not finished sending.
    */
   forget(call: ClientCall): void;
 }

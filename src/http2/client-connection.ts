@@ -49,9 +49,10 @@ export class ClientConnection implements CallConnection, MessageHeaders, FrameLi
   #reason = 'the connection was closed';
   /**
    * `#receivedAt` is when data last arrived from the server. `#pingedAt` is when the unanswered
-   * ping was sent, or 0 if there is none. Both are monotonic times in ms. A new connection starts
-   * as if a ping had just been sent, so that the same timeout applies to the server's first
-   * SETTINGS frame.
+   * ping was sent, or 0 if there is none. Both are monotonic times in ms.
+   *
+   * A new connection starts as if a ping had just been sent, so that the server must send its first
+   * SETTINGS frame within RESPONSE_MS.
    */
   #receivedAt = performance.now();
   #pingedAt = this.#receivedAt;

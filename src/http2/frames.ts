@@ -102,7 +102,7 @@ export function readSettings(
   onSetting: (setting: number, value: number) => void,
 ): void {
   if (payload.length % SETTING_BYTES !== 0) {
-    throw new ConnectionError(ErrorCode.FRAME_SIZE_ERROR, 'SETTINGS that end within a setting');
+    throw new ConnectionError(ErrorCode.FRAME_SIZE_ERROR, 'SETTINGS has an incomplete setting');
   }
   for (let at = 0; at < payload.length; at += SETTING_BYTES) {
     const setting = payload.readUInt16BE(at);
@@ -126,15 +126,15 @@ export function settingsPayload(
 
 function assertAllowed(setting: number, value: number): void {
   if (setting === Setting.ENABLE_PUSH && value > 1) {
-    throw new ConnectionError(ErrorCode.PROTOCOL_ERROR, `ENABLE_PUSH of ${value}`);
+    throw new ConnectionError(ErrorCode.PROTOCOL_ERROR, `invalid ENABLE_PUSH ${value}`);
   }
   if (setting === Setting.INITIAL_WINDOW_SIZE && value > MAX_WINDOW) {
-    throw new ConnectionError(ErrorCode.FLOW_CONTROL_ERROR, `INITIAL_WINDOW_SIZE of ${value}`);
+    throw new ConnectionError(ErrorCode.FLOW_CONTROL_ERROR, `invalid INITIAL_WINDOW_SIZE ${value}`);
   }
   if (
     setting === Setting.MAX_FRAME_SIZE &&
     (value < MAX_FRAME_BYTES || value > LARGEST_FRAME_BYTES)
   ) {
-    throw new ConnectionError(ErrorCode.PROTOCOL_ERROR, `MAX_FRAME_SIZE of ${value}`);
+    throw new ConnectionError(ErrorCode.PROTOCOL_ERROR, `invalid MAX_FRAME_SIZE ${value}`);
   }
 }

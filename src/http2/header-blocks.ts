@@ -35,9 +35,9 @@ export interface Head {
 export class HeaderBlocks<H extends Head> {
   readonly #decoder = new HpackDecoder(MAX_HEADER_LIST_BYTES);
   /**
-   * Caches decoded headers, with the encoded block as the key. From the second call of a method on,
-   * a client usually sends identical blocks that contain only references to the dynamic table.
-   * Equal blocks decode to equal headers as long as that table does not change.
+   * Caches decoded headers, with the encoded block as the key. When a client calls a method
+   * repeatedly, it usually sends identical blocks that contain only references to the dynamic
+   * table. Equal blocks decode to equal headers as long as that table does not change.
    */
   readonly #cache = new Map<string, H>();
   #cacheGeneration = 0;

@@ -157,7 +157,7 @@ export class IncomingFrames<H extends Head> {
       case FrameType.GOAWAY:
         assertOnConnection(streamId, 'GOAWAY');
         if (size < GOAWAY_BYTES) {
-          throw new ConnectionError(ErrorCode.FRAME_SIZE_ERROR, 'a GOAWAY that is too short');
+          throw new ConnectionError(ErrorCode.FRAME_SIZE_ERROR, 'the GOAWAY frame is too short');
         }
         this.guard.onUselessFrame();
         return this.#listener.onGoAway?.(bytes.toString('latin1', start + GOAWAY_BYTES, end));
@@ -190,7 +190,7 @@ export class IncomingFrames<H extends Head> {
       from++;
     }
     if ((flags & Flag.PRIORITY) !== 0) from += PRIORITY_BYTES;
-    if (from > to) throw protocolError('HEADERS without room for a block');
+    if (from > to) throw protocolError('the HEADERS frame is too short');
     if ((flags & Flag.END_HEADERS) === 0) {
       this.#blocks.begin(streamId, flags);
       this.#blocks.append(bytes, from, to);
@@ -210,7 +210,7 @@ export class IncomingFrames<H extends Head> {
     start: number,
     end: number,
   ): void {
-    if (this.#blocks.openStreamId === 0) throw protocolError('a CONTINUATION of nothing');
+    if (this.#blocks.openStreamId === 0) throw protocolError('unexpected CONTINUATION frame');
     this.guard.onUselessFrame();
     this.#blocks.append(bytes, start, end);
     if ((flags & Flag.END_HEADERS) === 0) return;
@@ -222,7 +222,7 @@ export class IncomingFrames<H extends Head> {
   #onSettings(flags: number, payload: Buffer): void {
     if ((flags & Flag.ACK) !== 0) {
       assertSize(payload.length, 0, 'the acknowledgement of SETTINGS');
-      if (!this.#hasSettings) throw protocolError('the first SETTINGS acknowledge');
+      if (!this.#hasSettings) throw protocolError('the first SETTINGS frame is an acknowledgement');
       this.guard.onUselessFrame();
       return this.#listener.onSettingsAck?.();
     }
@@ -236,21 +236,21 @@ export class IncomingFrames<H extends Head> {
 /** The length of the padding of a padded frame. */
 function paddingLength(bytes: Buffer, start: number, end: number): number {
   const padding = start < end ? (bytes[start] as number) : Infinity;
-  if (padding >= end - start) throw protocolError('more padding than frame');
+  if (padding >= end - start) throw protocolError('the padding does not fit into the frame');
   return padding;
 }
 
 function assertOnStream(streamId: number, frame: string): void {
-  if (streamId === 0) throw protocolError(`${frame} on no stream`);
+  if (streamId === 0) throw protocolError(`${frame} is not allowed on stream 0`);
 }
 
 function assertOnConnection(streamId: number, frame: string): void {
-  if (streamId !== 0) throw protocolError(`${frame} on a stream`);
+  if (streamId !== 0) throw protocolError(`${frame} must be sent on stream 0`);
 }
 
 function assertSize(bytes: number, expected: number, frame: string): void {
   if (bytes !== expected) {
-    throw new ConnectionError(ErrorCode.FRAME_SIZE_ERROR, `${frame} of ${bytes} bytes`);
+    throw new ConnectionError(ErrorCode.FRAME_SIZE_ERROR, `${frame} has invalid length ${bytes}`);
   }
 }
 
@@ -287,8 +287,8 @@ export class FrameReader {
   /** How many bytes of the connection preface have been received. */
   #prefaceBytes = 0;
   /**
-   * The buffer for a frame that is still being received. It has room only for the frame header
-   * until that header is complete, and is then replaced by a buffer for the whole frame.
+   * The buffer for a frame that is still being received. At first it is just large enough for the
+   * frame header. Once the header is complete, a buffer for the whole frame replaces it.
    */
   #partial: Buffer | null = null;
   #partialBytes = 0;
@@ -392,7 +392,7 @@ export class FrameReader {
 function frameSize(bytes: Buffer, at: number): number {
   const length = bytes.readUIntBE(at, 3);
   if (length > MAX_FRAME_BYTES) {
-    throw new ConnectionError(ErrorCode.FRAME_SIZE_ERROR, `a frame of ${length} bytes`);
+    throw new ConnectionError(ErrorCode.FRAME_SIZE_ERROR, `frame too large: ${length} bytes`);
   }
   return FRAME_HEADER_BYTES + length;
 }

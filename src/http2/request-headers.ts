@@ -153,8 +153,9 @@ const AUTHORITY_NAME = 0x01;
 const PATH_NAME = 0x04;
 
 /**
- * Encodes the headers of a call without using HPACK's dynamic table. The table would save little
- * because new calls are rare: messages that are sent frequently all use one streaming call.
+ * Encodes the headers of a call without using HPACK's dynamic table. The table would save little,
+ * because members rarely open new calls. They send their frequent messages over a long-lived
+ * stream.
  *
  * @param timeoutMs Infinity if the call has no deadline
  */

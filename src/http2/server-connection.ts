@@ -116,9 +116,9 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
   #unreadBytes = 0;
   /** The value that `#lastId` had when input began to queue up. */
   #idBeforeBacklog = 0;
-  /** The scheduler has a queue per owner. `#readInput` waits in the queue of this owner. */
+  /** The `Owner` (the client's identity in the scheduler) under which `#readInput` is queued. */
   #scheduledAs = MEMBER;
-  /** True while input is read in the same call in which it arrived, so it has not waited. */
+  /** True while `#onChunk` reads new input synchronously. Such input has no waiting time. */
   #isReadingAtOnce = false;
   /** Reads the rest of an interrupted frame. It must run before `#input` is read. */
   #resumeFrame: (() => void) | null = null;
@@ -266,8 +266,8 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
    * not read.
    */
   #countMemory(): void {
-    // Count unsent bytes only while the stream is congested. Otherwise no `drain` event would
-    // follow, and nothing would release them from the budget.
+    // Count unsent bytes only while the stream is congested. They are released from the budget on
+    // `drain`, and a stream that is not congested never emits that event.
     const unsentBytes = this.#output.isCongested ? this.#stream.writableLength : 0;
     const bytes = this.#frames.heldBytes + this.#unreadBytes + unsentBytes;
     const more = bytes - this.#ownBytes;
@@ -286,9 +286,10 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
   }
 
   /**
-   * Whether streaming calls should slow down. This includes the bytes that are queued for streaming
-   * calls. `hasRoom` ignores those bytes so that they cannot hold up read requests, because a
-   * client may wait for the reply to a read before it consumes its watch events.
+   * Whether streaming calls should slow down, based on the queued bytes of all calls.
+   *
+   * By contrast, `hasRoom` counts only the queued replies of unary calls. Unread watch events must
+   * not hold up a read, because the client may wait for the read before it consumes those events.
    */
   get isSlow(): boolean {
     return this.memory.isSlow(this.sender.queuedBytes);
@@ -358,8 +359,8 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
 
   /**
    * Takes input from the socket even while earlier input is still queued, and records when the new
-   * input arrived. The member cannot measure how long a request waits in the socket. If an
-   * overloaded member left requests there, it would not notice that their deadlines have passed.
+   * input arrived. If requests stayed in the socket, an overloaded member could not tell how long
+   * they had waited, and would not notice that their deadlines had passed.
    */
   #onChunk(bytes: Buffer): void {
     if (this.#isClosed) return;
@@ -411,9 +412,8 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
   };
 
   /**
-   * Frees the queued input of a closed connection. A pending write can keep the connection object
-   * alive. Unless the input is freed, it would then use memory that is no longer charged to the
-   * budget.
+   * Frees the queued input of a closed connection. That memory is no longer charged to the budget,
+   * but a pending write can keep the connection object alive.
    */
   #discardInput(): void {
     this.#input = new Fifo();
@@ -466,7 +466,7 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
       return this.#control.reset(streamId, ErrorCode.STREAM_CLOSED);
     }
     if (call.hasEnded) {
-      throw new StreamError(streamId, ErrorCode.STREAM_CLOSED, 'DATA after the end');
+      throw new StreamError(streamId, ErrorCode.STREAM_CLOSED, 'DATA after END_STREAM');
     }
     call.unacknowledgedBytes += flowBytes;
     if (call.unacknowledgedBytes > windowBytes / 2 && !isLast) {
@@ -650,13 +650,13 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
 
 /** REFUSED_STREAM tells the client that it may retry the call. */
 function refused(streamId: number): StreamError {
-  return new StreamError(streamId, ErrorCode.REFUSED_STREAM, 'no more calls');
+  return new StreamError(streamId, ErrorCode.REFUSED_STREAM, 'the connection refuses new calls');
 }
 
 /** A client may end a call with trailers. They are validated, but their content is not used. */
 function onTrailers(call: Call, head: RequestHead | null, isLast: boolean): void {
   if (call.hasEnded) {
-    throw new StreamError(call.id, ErrorCode.STREAM_CLOSED, 'HEADERS after the end');
+    throw new StreamError(call.id, ErrorCode.STREAM_CLOSED, 'HEADERS after END_STREAM');
   }
   if (!isLast) {
     throw new StreamError(

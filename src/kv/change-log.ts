@@ -94,10 +94,11 @@ export class ChangeLog {
   }
 
   /**
-   * Returns a span that contains every change that `revision` made to a key range. If the number of
-   * keys in the range is less than the number of changes in the revision, this method uses the
-   * index to find the shortest such span. As a result, when one revision deletes a million keys, a
-   * watch on a few keys does not have to read all those deletions.
+   * Returns a span that contains every change that `revision` made to a key range.
+   *
+   * If the range has fewer keys than the revision has changes, this method uses the index to find
+   * the shortest span. A watch on a few keys then does not have to read all of a revision that
+   * deletes a million keys. In all other cases, the span covers the whole revision.
    */
   *findSpan(
     from: KeyString,
@@ -125,8 +126,8 @@ export class ChangeLog {
 
   /**
    * Returns the changes of one key, starting at revision `from`. Stops once the result has `limit`
-   * changes or exceeds `maxBytes` bytes. A revision is never split, so the result still includes
-   * the key's remaining changes in the last returned revision. `isAll` is false if more changes
+   * changes or exceeds `maxBytes` bytes. The result can exceed these limits, because the key's
+   * changes within one revision are always returned together. `isAll` is false if more changes
    * remain.
    *
    * @throws KvError KV_COMPACTED

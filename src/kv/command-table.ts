@@ -114,7 +114,8 @@ export const COMMANDS: Readonly<Record<CommandKind, CommandDescription>> = {
     isSizeLimited: false,
     changesMembers: false,
   },
-  // Changes users and roles; see `encodeAuthCommand`. Logins are still allowed during a restore.
+  // Changes users and roles; see `encodeAuthCommand`. A login is also a command of this kind, but
+  // `RestoreTable.admit` exempts logins from `refusedDuring`, so users can log in during a restore.
   [CommandKind.auth]: {
     version: 4,
     metricName: 'Auth',

@@ -155,9 +155,10 @@ export function decodePublication(payload: Buffer): Member | null {
 
 /**
  * Whether the command in `payload` could remove one of the leases in `ids`. A revocation removes
- * the lease that it names. Restoring a backup or deleting a user could remove any lease. The result
- * is false for an expiry command, because the leader that proposed the command already treats the
- * lease as expired and never renews the lease.
+ * the lease that it names. Restoring a backup or deleting a user could remove any lease.
+ *
+ * The result is false for a `leaseExpire` command, because the leader that proposed the command
+ * already treats the lease as expired and never renews the lease.
  */
 export function mayEndLease(payload: Buffer, ids: ReadonlySet<bigint>): boolean {
   if (readKind(payload) === CommandKind.restore) return true;

@@ -42,9 +42,10 @@ export interface Tables {
 }
 
 /**
- * Executes a command at the next revision. The caller commits the changes. If the command throws,
- * the caller can roll back its changes only if the command runs in steps. Any other command must
- * therefore not throw after it has made its first change.
+ * Executes a command at the next revision. The caller commits the changes.
+ *
+ * Only commands that run in steps can be rolled back. Any other command must not throw after it has
+ * made its first change.
  *
  * @returns the response without its header. A command that can change or read many keys instead
  *   returns a generator, which runs the command in steps and then returns the response

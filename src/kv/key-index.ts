@@ -14,11 +14,12 @@ const FAN_OUT = 64;
 /** The memory that a key needs in addition to its own bytes. */
 export const KEY_BYTES = 120;
 /**
- * The memory that the estimate counts for a deleted key. This number is deliberately too low: in
- * reality, a deleted key needs as much memory as an existing key. The reason is that a compaction
- * keeps the keys that were deleted at the compact revision itself. If those keys were counted at
- * their full size, the NOSPACE alarm might not clear even after all keys had been deleted and
- * compacted.
+ * The memory that the estimate counts for a deleted key. In reality, a deleted key needs as much
+ * memory as an existing key.
+ *
+ * The number is deliberately too low, because a compaction keeps the keys that were deleted at the
+ * compact revision itself. If those keys were counted at their full size, the NOSPACE alarm might
+ * not clear even after all keys had been deleted and compacted.
  */
 const DELETED_KEY_BYTES = 80;
 

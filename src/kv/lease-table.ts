@@ -132,9 +132,9 @@ const WRITE_BYTES = LEASE_KEY_BYTES + CONTENT_BYTES;
  * removes it.
  *
  * Attaching or detaching a key takes effect only in commit(), so that reads do not see the changes
- * of a command that is still being applied. rollback() discards these pending changes. It does not
- * undo the grant or the removal of a lease. That is unnecessary, because a command that grants or
- * removes a lease can fail only before it has changed anything.
+ * of a command that is still being applied. rollback() discards these pending changes. Granting or
+ * removing a lease takes effect at once and needs no rollback, because such a command cannot fail
+ * after its first change.
  *
  * Invariant: a key is attached to at most one lease, and that lease exists. A key is in a lease's
  * `keys` set if and only if #leaseByKey maps the key to that lease.

@@ -343,8 +343,10 @@ export class MemberTable {
   /**
    * Records the data that a member publishes. Does nothing if the member is not in the table, for
    * example because it was removed. Also does nothing if the member has already published a later
-   * incarnation. This ensures that only one of two copies of a data directory is accepted, even if
-   * the copies never contact the same member: the copy that publishes first wins.
+   * incarnation.
+   *
+   * If two processes run on copies of one data directory, the incarnation check accepts only the
+   * process that publishes first. This works even if the two never contact the same member.
    */
   publish({
     id,
@@ -387,8 +389,9 @@ export class MemberTable {
   }
 
   /**
-   * Updates the cluster's command version and settings. These can change when the last member that
-   * has an older version, or a different `--voters` value, is updated or removed.
+   * Updates the cluster's command version and settings. Both depend on what all members have
+   * published. For example, the command version rises when the last member with an older version is
+   * upgraded or removed.
    */
   #onMembersChanged(): void {
     const members = [...this.#members.values()];

@@ -65,8 +65,8 @@ export class Mvcc {
     readonly leases: LeaseTable,
     revision: number,
     /**
-     * Reads below this revision fail. Only the `compact` command raises the revision, and it never
-     * decreases.
+     * Reads below this revision fail. The value never decreases, and only the `compact` command
+     * raises it.
      */
     public compactRevision: number,
   ) {

@@ -41,8 +41,8 @@ export interface KvStore {
   get(table: Table, key: Buffer): Buffer | undefined;
   /**
    * Applies `writes` atomically, after all earlier calls of write() have completed. The writes are
-   * on disk when the promise resolves. `writes` may have millions of elements. It is iterated once,
-   * and only after the earlier calls have completed.
+   * on disk when the promise resolves. `writes` may have millions of elements. The store iterates
+   * over it once, after the earlier calls have completed.
    *
    * In the tables `revision` and `upload`, a key may be put only if it does not exist, and removed
    * only if it exists. In the other tables, a key may occur at most once per call.

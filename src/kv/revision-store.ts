@@ -17,7 +17,7 @@ const REMOVAL_BYTES = 256;
 /**
  * A record above this size is usually alone in its chunk, and the operating system already caches
  * the chunk, so caching a copy saves little. Such records therefore have a separate, small cache.
- * They are added to it only by reads of a single key, not by range reads.
+ * Single-key reads fill that cache, but range reads do not.
  */
 const MAX_SMALL_RECORD_BYTES = 1024;
 const LARGE_RECORDS_PART = 1 / 16;
@@ -223,8 +223,8 @@ export class RevisionStore implements RecordTotals {
 
   /**
    * Like read(), but does not add the record to the cache. It is meant for computing a hash and for
-   * reading the history for a watch. With read(), these tasks would evict everything from the
-   * cache. The caller may keep the result.
+   * reading the history for a watch. If these tasks used read(), they would evict everything else
+   * from the cache. The caller may keep the result.
    */
   readOnce(main: number, sub: number): Buffer {
     if (main >= this.#unflushedFrom) return this.#readUnflushed(main, sub);

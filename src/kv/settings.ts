@@ -35,8 +35,8 @@ export function settingsAfter(
     .filter(({ management }) => !management?.isStopping)
     .flatMap(({ votersOption }) => votersOption || []);
   const [option = 0] = options;
-  // If only one of several members is left to count, its option must not decide the number of
-  // voters for the whole cluster.
+  // In a cluster of several members, a single member's option must not decide the number of voters,
+  // even if all other members are stopping or have published no option.
   const isAlone = options.length === 1 && members.length > 1;
   const areEnough = options.length > settings.voters / 2 && !isAlone;
   const isAgreed = areEnough && options.every((one) => one === option);

@@ -223,7 +223,10 @@ export class KvStateMachine {
     return this.#tables.restore.isDue;
   }
 
-  /** Returns the permission checker for `caller`, or null while authentication is disabled. */
+  /**
+   * Returns the permission checker for `caller`, or null if authentication is disabled or `caller`
+   * is TRUSTED.
+   */
   permissionsFor(caller: Credentials | null): CallerPermissions | null {
     return callerPermissions(this.#tables.auth, caller, this.#mvcc.leases);
   }

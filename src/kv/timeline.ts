@@ -41,9 +41,9 @@ export interface TimelineRecord {
   /** See StateRecord in proto/store.proto. */
   readonly ancestorAuthVersions: readonly number[];
   /**
-   * The timelines of the backups that the cluster has restored, and of the other backups that it
-   * considered for a restore but did not choose. These timelines are not listed in `ancestors`,
-   * because their members may still be running with newer data, which they must not discard.
+   * The timelines of all backups that the cluster has restored or has considered for a restore.
+   * These timelines are not listed in `ancestors`, because their members may still be running with
+   * newer data, which they must not discard.
    */
   readonly restoredFrom: readonly bigint[];
   /**

@@ -34,8 +34,8 @@ const MAX_COPIED_BYTES = 64 * 1024 * 1024;
  */
 const MAX_VISITED_KEYS = 5_000_000;
 /**
- * The number of keys in the store is multiplied by this factor. If the result is larger than
- * MAX_VISITED_KEYS, the result is used as the limit instead.
+ * In a large store, a transaction may exceed MAX_VISITED_KEYS and visit up to this many times the
+ * number of keys in the store.
  */
 const MAX_VISITS_OF_ALL_KEYS = 2;
 /**
@@ -54,9 +54,9 @@ export type Write = PutRequest | DeleteRangeRequest | TxnRequest;
 const MEASURED_KEYS = 10_000;
 const MEASURED_KEYS_OF_RANGE = 16;
 /**
- * If a range is known to read at most this many bytes, the sizes of its keys are not looked up. The
- * estimate then assumes that the range reads as much as it possibly can. An example of such a range
- * is the read of the first key in a lock's queue.
+ * If the worst case for a range is at most this many bytes, the estimate uses the worst case
+ * instead of looking up the size of each key. A typical example is the read of the first key in a
+ * lock's queue.
  */
 const UNMEASURED_BYTES = 16 * 1024;
 
@@ -86,10 +86,9 @@ export function costOfWrite(index: KeyIndex, write: Write, records: RecordTotals
   const cost = new TxnCost(index, txn, true);
   const { copiedBytes, refusal } = cost;
   // Each client that waits for a busy lock visits all keys that were deleted from the lock's queue
-  // since the last compaction. That cost must not limit the number of waiting clients, so one pass
-  // over deleted keys is not counted. We take the range that has the most deleted keys, and
-  // subtract its deleted keys from the total. If the transaction visits the same keys a second
-  // time, that visit still counts.
+  // since the last compaction. That cost must not limit the number of waiting clients, so subtract
+  // the deleted keys of one range: the range that has the most. Deleted keys in all other ranges
+  // count, even if the ranges overlap.
   const visitedKeys = Math.max(0, cost.visitedKeys - cost.mostDeletedKeys);
   const readBytes = Math.min(new ValueReads(index, records).of(txn), MAX_TXN_BYTES);
   return { copiedBytes, visitedKeys, readBytes, refusal };
@@ -303,8 +302,10 @@ function maxVisitedKeys(range: RangeRequest): number {
 /**
  * Runs the steps of a transaction, and rejects the transaction if it reads and writes more than
  * MAX_TXN_BYTES in total. The total never decreases, and it is checked after every step including
- * the last, so the outcome does not depend on how the work is divided into steps. If a step throws
- * a different KvError, that error is reported only if the limit has not been exceeded yet.
+ * the last, so the outcome does not depend on how the work is divided into steps.
+ *
+ * If a step both exceeds the limit and throws another KvError, the error for the limit takes
+ * precedence.
  */
 export function* withinByteLimit<T>(steps: Steps<T>, budget: StepBudget): Steps<T> {
   budget.spentBytes = 0;

@@ -105,8 +105,8 @@ const DRIFT_MS = 50;
 /**
  * The monotonic clock of the machine, including the time during which the machine was suspended,
  * like Linux's CLOCK_BOOTTIME. Use it in code that relies on timeouts on other machines, such as
- * the TTL of a lease. Only now() counts suspended time. sleep() does not, so a suspension makes a
- * sleep last longer.
+ * the TTL of a lease. Suspended time is counted by now() but not by sleep(), so a suspension makes
+ * a sleep last longer.
  */
 export class BootClock extends SystemClock {
   #wallAheadMs = Date.now() - super.now();

@@ -1,8 +1,8 @@
 import { channel, tracingChannel } from 'node:diagnostics_channel';
 
 /*
- * The channels that raftkv publishes through `node:diagnostics_channel`. No message is created for
- * a channel that has no subscribers.
+ * The channels that raftkv publishes through `node:diagnostics_channel`. Calls are traced only
+ * while their channel has subscribers.
  */
 
 /**
@@ -24,7 +24,7 @@ export interface CallMessage {
 export interface LockMessage {
   /**
    * What was acquired. `lock` is a lock, `term` is a term of leadership that was acquired with
-   * `lead()`, and `claim` is a claim that was made by `once()` or by a job.
+   * `lead()`, and `claim` is a claim that was made by `once()`.
    */
   readonly kind: 'lock' | 'term' | 'claim';
   /** The name of what was acquired, including the namespace's prefix. */
@@ -45,7 +45,7 @@ export interface LeaseMessage {
   readonly error: Error;
 }
 
-/** A channel for one type of message. Call `publish` only if `hasSubscribers` is true. */
+/** A channel for one type of message. Without subscribers, `publish` does nothing. */
 interface Channel<Message> {
   readonly hasSubscribers: boolean;
   publish(message: Message): void;

@@ -7,9 +7,8 @@ import type { SecureContext } from 'node:tls';
 import { lookupUntil } from './names.js';
 
 /**
- * These options are the same as those of Node's global agents. We do not use the global agents,
- * because with `NODE_USE_ENV_PROXY` they send all requests through a proxy, even requests for
- * credentials.
+ * Node's global agents have the same options. We do not use the global agents, because with
+ * `NODE_USE_ENV_PROXY` they send all requests through a proxy, even requests for credentials.
  */
 const AGENT_OPTIONS = { keepAlive: true, timeout: 5_000 };
 const PLAIN = { request: plainRequest, agent: new PlainAgent(AGENT_OPTIONS) };

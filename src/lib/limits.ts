@@ -21,8 +21,8 @@ export const STOP_MARGIN_MS = MAX_HAND_OVER_MS + DISCARD_UPLOAD_MS + FLUSH_TRACE
  */
 export const MAX_UNREACHABLE_MS = 15_000;
 /**
- * Before an embedded member stops, it waits up to this long for the nodes that use it and are in
- * the middle of closing. It keeps serving their requests during the wait.
+ * How long a stopping embedded member waits for closing nodes to disconnect. The member keeps
+ * serving their requests during the wait.
  */
 export const CLOSING_WAIT_MS = 5_000;
 /**
@@ -53,7 +53,8 @@ export const MIN_FREE_BYTES = 128 * 1024 * 1024;
 export const STOP_PART = 0.5;
 /**
  * The free space that a member needs to start. LevelDB needs space to merge tables when it opens
- * the databases, and with less free space the member would stop again immediately.
+ * the databases. Also, a member that started with less space would stop again at once (see
+ * STOP_PART).
  */
 export const MIN_FREE_BYTES_TO_START = STOP_PART * MIN_FREE_BYTES;
 

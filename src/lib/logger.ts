@@ -69,8 +69,8 @@ function wrapConsole(output: ConsoleLogger, bindings: object): Logger {
 }
 
 /**
- * A logger that discards everything. Tests use it, and so do embedded members that were not given a
- * logger.
+ * A logger that discards everything. Tests use it, and other loggers use its methods for the levels
+ * that they discard.
  */
 export const silentLogger: Logger = {
   debug() {},

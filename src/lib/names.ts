@@ -101,9 +101,8 @@ export function resolveService(name: string): Promise<readonly SrvRecord[]> {
 
 /** The names of an IP address. Rejects if it has none. */
 export function resolveAddress(address: string, signal: AbortSignal): Promise<readonly string[]> {
-  // Wrap the error so that it does not count as a denial (see DENIALS). `reverse` uses the same
-  // error code for a server failure as for a denial, and after a denial no other server would be
-  // asked.
+  // `reverse` uses the same error code for a server failure as for a denial (see DENIALS). Wrap the
+  // error to hide that code, so that `askDns` goes on to ask the next server.
   const query: Query<string> = (resolver) =>
     resolver.reverse(address).catch((cause: unknown) => {
       throw new Error(`found no name for ${address}`, { cause });
@@ -234,8 +233,8 @@ function askDns<T>(query: Query<T>, cancel: AbortSignal): Promise<T[]> {
 
 /**
  * Asks one server. Each resolver is given only one server, because a resolver does not move on to
- * its next server after SERVFAIL or REFUSED. Each resolver also runs only one query at a time,
- * because its queries can only be cancelled all together.
+ * its next server after SERVFAIL or REFUSED. Each resolver also runs one query at a time, because
+ * `resolver.cancel()` cancels all of its queries.
  */
 async function askServer<T>(
   server: string,

@@ -104,7 +104,10 @@ export function optionsCheck(createError: (problem: string) => Error) {
   };
 }
 
-/** Error messages do not show strings longer than this, which may contain data or secrets. */
+/**
+ * Error messages do not show strings longer than this, because long strings may contain data or
+ * secrets.
+ */
 const MAX_SHOWN_LENGTH = 12;
 
 function describe(value: unknown): string {

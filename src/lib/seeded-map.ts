@@ -44,8 +44,9 @@ const MIN_BUCKETS = 4;
 const KEPT_BUCKETS = 128;
 
 /**
- * A hash table with integer keys of up to 64 bits. It iterates in insertion order, so no behaviour
- * depends on its seed. It replaces the built-in Map in two cases:
+ * A hash table with integer keys of up to 64 bits. Its hash function has a random seed, but
+ * iteration is in insertion order and therefore deterministic. Use it instead of the built-in Map
+ * in two cases:
  *
  * - For untrusted keys. V8 does not seed the hash of numbers, so a client could put all keys of a
  *   Map into one bucket.

@@ -134,8 +134,8 @@ export interface MemberState {
   /**
    * The peers that this member must not contact yet at the URLs in the member list. A replica that
    * starts at a new address may be running on a copy of a member's data, and that copy may be meant
-   * for another cluster. So the replica does not use the listed URLs until its own discovery has
-   * found the cluster.
+   * for another cluster. To stay out of the original cluster, the replica does not use the listed
+   * URLs until its own discovery has found that cluster.
    */
   readonly unconfirmedPeers: readonly bigint[];
 }
@@ -165,7 +165,7 @@ export interface Stay {
   readonly secondCluster: MemberAnswer | undefined;
   /**
    * An answer from a cluster that was created by a repair of this cluster. This member ignores the
-   * repair, because it was based on outdated users and roles.
+   * repair, because the member that performed it had outdated users and roles.
    */
   readonly outdatedRepair: SurveyAnswer | undefined;
   /**

@@ -67,10 +67,10 @@ interface JoiningMemberParts extends Environment {
  *
  * Invariant: as long as a replica keeps its id, it agrees to only one proposal (the list of
  * replicas for a new cluster) and one bootstrapper (the replica that creates the cluster). A
- * replica that agrees to a different proposal or bootstrapper chooses a new random id. So a
- * bootstrapper that is slow, or returns after a crash, cannot count that replica as a member any
- * more. A bootstrapper is never a majority by itself, unless the cluster is configured to have a
- * single voter.
+ * replica that agrees to a different proposal or bootstrapper chooses a new random id. If its
+ * former bootstrapper was merely slow, or returns after a crash, that bootstrapper knows only the
+ * old id and cannot count the replica as a member. A bootstrapper that has lost all its replicas in
+ * this way has no majority, except in a cluster that is configured to have a single voter.
  */
 export class JoiningMember {
   #id: bigint;

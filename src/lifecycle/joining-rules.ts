@@ -187,10 +187,12 @@ function isLoadBalancer(url: string, recent: readonly SurveyAnswer[]): boolean {
 }
 
 /**
- * Each replica proposes a list of the replicas that will form the cluster. When all proposals are
- * equal, the first replica in the list creates the cluster. The list begins with the replica that
- * has the newest backup or, if there are no backups, with the replica that has the lowest URL. The
- * other voters start when they find their ids in the new cluster's member list.
+ * Each replica proposes a list of the replicas that will form the cluster. The list begins with the
+ * replica that has the newest backup or, if there are no backups, with the replica that has the
+ * lowest URL.
+ *
+ * When all proposals are equal, the first replica in the list creates the cluster. The other voters
+ * start when they find their ids in the new cluster's member list.
  */
 function bootstrap(
   own: Replica,

@@ -72,8 +72,8 @@ export function stateAfter({ error, member, isStatic, hasWalDir }: Failure): Sta
   if (!(error instanceof MemberError)) return failed;
   const emptying = (isKept: boolean) => ({ name: 'emptying', reason: error, isKept }) as const;
   if (error instanceof AbandonedClusterError) return emptying(false);
-  // Discard the databases of an empty member instead of setting them aside. Setting them aside
-  // would overwrite the data that were set aside earlier.
+  // Discard the databases of an empty member instead of setting them aside. Otherwise they would
+  // overwrite the data of an earlier member in the folder `set-aside`.
   const isEmpty = member === 'empty';
   if (isSupersededError(error)) return isEmpty ? emptying(false) : { name: 'unusable', error };
   const hasEnded = error.code === 'MEMBER_REMOVED' || error.code === 'MEMBER_REPLACED';
@@ -103,9 +103,9 @@ export class Lifecycle<Served> {
    */
   #formerPeerUrls: readonly string[] = [];
   /**
-   * The latest member. The next start sets this field to null just before carrying out any
-   * requested repair. So if `stop` finds that the field still holds a member that has accepted a
-   * repair, the repair has not begun, and stopping has cancelled it.
+   * The latest member, which `stop` uses to detect that it has cancelled a repair. The field is set
+   * to null just before a repair begins. If it holds a member that has accepted a repair, that
+   * repair has therefore not begun.
    */
   #member: Member | null = null;
 

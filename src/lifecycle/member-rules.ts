@@ -110,9 +110,11 @@ function hasOutdatedUsers({ own, authVersion }: MemberState, { cluster }: Member
 
 /**
  * Returns a reason to leave if a repair has replaced this cluster and the new cluster has a leader,
- * even if this member has a leader too. There is one exception: the member that performed the
- * repair still runs in this cluster. A repair takes that member out of its old cluster, so the
- * repair must have been made from a copy of the member's data, and does not replace this cluster.
+ * even if this member has a leader too.
+ *
+ * A repair is ignored if the member that performed it is also running in this cluster. Such a
+ * repair must have been made from a copy of that member's data, because a repair takes the member
+ * out of its old cluster. A repair is also ignored if it used outdated users and roles.
  */
 function whyReplaced(state: MemberState, repairs: MemberAnswer[], peers: MemberAnswer[]) {
   const running = peers.map(({ id }) => id);
@@ -158,13 +160,12 @@ function whyRemoved({ own }: MemberState, members: MemberAnswer[]) {
 
 /**
  * Returns a reason to leave if the member's temporary directory is left over from a cluster that
- * has ended. This is assumed if the member has had no leader since it started, and a newer cluster
- * has a leader.
+ * has ended. The directory counts as left over if the member has had no leader since it started, no
+ * peer in its cluster reports a leader, and a newer cluster has a leader.
  *
- * Having a leader does not prove that the other cluster is newer, because a left-over cluster with
- * a single voter elects a leader at once. So the revisions are compared: without `dataDir`, a
- * cluster's first revision is derived from the clock, and the newer cluster has the higher
- * revision.
+ * The cluster with the higher revision is the newer one, because a cluster that runs without
+ * `dataDir` derives its first revision from the clock. The comparison keeps this member from
+ * leaving for an older, left-over cluster, which elects a leader at once if it has a single voter.
  */
 function whyLeftOver(
   { own, hasHadLeader }: MemberState,
@@ -261,8 +262,10 @@ export function decideForUnusableData(
     if (!ids.includes(marker.memberId)) return false;
     // If this member has repaired its cluster, accept only the cluster that the repair created, and
     // that cluster's descendants. The old cluster lists this member's ID too, but lacks the entries
-    // written since the repair. `ancestors` holds timeline IDs, but the cluster ID can be looked up
-    // there, because a repair gives the new cluster and its timeline the same ID.
+    // written since the repair.
+    //
+    // A repair gives the new cluster and its timeline the same ID, so each descendant has that
+    // cluster ID among the timeline IDs in `ancestors`.
     const lineage = [cluster.clusterId, ...(cluster.timeline?.ancestors ?? [])];
     return !hasRepaired(marker) || lineage.includes(marker.clusterId);
   };

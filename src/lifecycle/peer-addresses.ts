@@ -13,9 +13,9 @@ import { allUrls } from './survey.js';
  * another member, the original.
  *
  * A replica calls its peers at their discovered addresses until the replica has a leader and is in
- * the member list with its current URLs. So any two members can connect, because either the member
- * list has the current URLs of both, or one member finds the other through discovery. A connection
- * in one direction is enough.
+ * the member list with its current URLs. This rule lets any two members connect, because a
+ * connection in one direction is enough: either the member list has the current URLs of both, or
+ * the member that has moved finds the other through discovery.
  *
  * A replica that starts at a new address may be a clone. Such a replica treats all its peers as
  * unconfirmed, and calls only the peers that discovery finds. This restriction ends when discovery
@@ -86,7 +86,7 @@ export class PeerAddresses {
     const { member, listed, unconfirmed } = this;
     const hasList = member.members().some(({ id }) => id === member.memberId);
     if (!hasList || this.#found.size + unconfirmed.length === 0) return;
-    // Do not switch while the listed URLs of an unconfirmed peer are unchanged since this member
+    // Do not switch while an unconfirmed peer is listed with the same URLs as when this member
     // started. If that peer was cloned too, those URLs lead to the original peer, not to the clone.
     const isStillListed = (peer: PeerAddress) =>
       listed.some(({ id }) => id === peer.id) && !hasMoved(peer, listed);

@@ -1,8 +1,9 @@
 /*
  * Repairs a cluster that has lost its majority. The data of one member become the start of a new
- * timeline, and all other members are removed (docs/design/lifecycle.md). A repair can run only
- * before the member starts. So `raftkv repair` first runs the checks of `Repair.plan` on the
- * running member, and then restarts the member to carry out the repair.
+ * timeline, and all other members are removed (docs/design/lifecycle.md).
+ *
+ * A repair cannot run while the member is running. `raftkv repair` therefore first runs the checks
+ * of `Repair.plan` on the running member, and then restarts the member to carry out the repair.
  */
 import { encodeAlarmKey } from '../kv/alarms.js';
 import { loadState, stateWrite } from '../kv/load.js';
@@ -24,8 +25,8 @@ import { allUrls, ask, type Discovery } from './survey.js';
 
 /**
  * A repair adds this amount to the member's last incarnation number, so that the next incarnation
- * number is higher than any in the log. The margin is needed because, if the data directory is an
- * older copy, the log may hold later incarnations than the directory has recorded.
+ * number is higher than any in the log. A data directory that is an older copy needs this margin,
+ * because the log may hold later incarnations than the directory has recorded.
  */
 const SKIPPED_INCARNATIONS = 2 ** 32;
 

@@ -54,8 +54,9 @@ export function decideStatic(
   const restored = findRestored(members, initial);
   if (restored) return { ...restored, kind: 'join', memberId };
   // A member with a backup location may restore a backup even if it runs with
-  // `--initial-cluster-state existing`. The reason is that a member that was added as a replacement
-  // usually keeps that flag, and so still has it after all members have lost their data.
+  // `--initial-cluster-state existing`. A member that was added as a replacement usually keeps that
+  // flag permanently, and the flag must not prevent a restore after all members have lost their
+  // data.
   const mayRestore = own.restore !== undefined || (hasSeenOffer && policy.state === 'new');
   const isNew = members.every(
     ({ cluster }) => cluster.clusterId === clusterId && !isEstablished(cluster),
@@ -104,8 +105,8 @@ function findClusterOfAdded(
   answers: readonly MemberAnswer[],
   policy: StaticPolicy,
 ) {
-  // Skip the check after a repair. A repair removes members, so `--initial-cluster` then has more
-  // members than the member list, even though no member was added to `--initial-cluster`.
+  // Skip the check after a repair. The members that the repair removed are still in
+  // `--initial-cluster`, and would be mistaken for added members.
   const isRepaired = (state.own.cluster.timeline?.ancestors.length ?? 0) > 0;
   if (isRepaired || addedMembers(state, policy).length === 0) return null;
   const { memberId, clusterId } = requireBootstrap(policy);
@@ -219,8 +220,8 @@ function requireNewCluster(answers: readonly MemberAnswer[], initial: Bootstrap)
           'start it with --initial-cluster-state existing',
       );
     }
-    // Ignore what another cluster knows about this member, unless so many initial members belong to
-    // other clusters that the remaining members cannot form a majority.
+    // Ignore what another cluster knows about this member, as long as the initial members that are
+    // not in other clusters can form a majority.
     if (!isSame && !isOutnumbered) continue;
     if (own) requireUnstarted(own);
     if (cluster.removedIds.includes(memberId)) {

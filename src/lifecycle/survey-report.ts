@@ -43,10 +43,11 @@ export class SurveyReport {
   }
 
   /**
-   * Reports the result of a routine survey. Each member reports any problems with its own `--join`
-   * option, although those problems matter only at the next bootstrap. If the leader has found a
-   * second cluster (a split brain), it reports that too. Both clusters then keep running, because
-   * only an operator can choose between them.
+   * Reports the result of a routine survey. Each member reports problems with its own `--join`
+   * option, which would affect the next bootstrap.
+   *
+   * The leader also reports a second cluster (a split brain). Both clusters then keep running,
+   * because only an operator can choose between them.
    */
   onRoutineSurvey({ undiscovered, secondCluster }: Stay, gaps: readonly string[]): void {
     const { member, log } = this;

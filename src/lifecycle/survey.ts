@@ -19,8 +19,8 @@ export interface Discovery {
 }
 
 /**
- * A survey answer in which every field has its default value. A process builds its own answer from
- * this one, so that it need not set every field.
+ * A survey answer in which every field has its default value. A process copies these defaults into
+ * its own answer, so that it need not set every field.
  */
 export const NO_ANSWER = Replica.decode(Replica.encode({}));
 

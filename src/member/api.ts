@@ -73,9 +73,11 @@ export interface MemberApi {
   /**
    * Whether this member is the leader and its state is recent. The state is recent if the member
    * has applied every entry that was committed an election timeout ago or earlier, and also every
-   * later entry that its followers may already know to be committed. If a lease exists on such a
-   * member, the lease cannot have expired. This holds even if another member has just been elected
-   * leader, because a new leader extends all leases by an election timeout.
+   * later entry that its followers may already know to be committed.
+   *
+   * While this is true, a lease that exists on this member cannot have expired. Even a leader that
+   * has just replaced this member cannot have expired it, because a new leader extends all leases
+   * by an election timeout.
    */
   readonly isUpToDate: boolean;
   /**

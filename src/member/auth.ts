@@ -11,8 +11,8 @@ import type { MemberContext } from './context.js';
  */
 export class MemberAuth {
   /**
-   * In these fields, `isBehind` remembers how far it has searched the log in this term, and the
-   * index of the last entry it found that changes users or roles.
+   * The progress of `isBehind`: the term of its search, the last log index that it has examined,
+   * and the index of the latest examined entry that changes users or roles.
    */
   #term = 0;
   #searchedIndex = 0;

@@ -159,10 +159,10 @@ export function isDamage(error: unknown): error is DamageError | DamagedStoreErr
 }
 
 /**
- * The state machine with its database. Both are replaced in the same way whether the member joins,
- * lags behind or has damaged data: a snapshot is written to a new database, which is called the
- * next generation. A single write to the Raft log (RaftStore.install) then makes that generation
- * the current one.
+ * The state machine with its database. A snapshot replaces both when the member joins, lags behind
+ * or has damaged data. The snapshot is written to a new database, which is called the next
+ * generation. A single write to the Raft log (RaftStore.install) then makes that generation the
+ * current one.
  *
  * Invariant: the database that the log names as current is never removed, and no snapshot is
  * written into it. So a crash during a replacement leaves the old key space or the new one, never a
@@ -196,9 +196,10 @@ export class KeySpace {
 
   /**
    * If damage was recorded, writes a snapshot of the member's own database into a new database.
-   * This copying verifies every record, and builds the filters and indexes of LevelDB again. This
-   * is tried before requesting a snapshot from the leader, because one read error on a shared disk
-   * could leave all members waiting for such a snapshot.
+   * This copying verifies every record, and builds the filters and indexes of LevelDB again.
+   *
+   * The member tries this copy before it asks the leader for a snapshot. Otherwise one read error
+   * on a shared disk could leave all members waiting for a snapshot that none of them can send.
    *
    * @param isAlone true if no other member can send a snapshot. If it is false, a failed copy is
    *   only logged, and the damage stays recorded

@@ -87,7 +87,7 @@ export class Repair {
 
   /**
    * Like `plan`, but also announces the repair to the other members, which then refuse to start a
-   * repair of their own. Unless the result is a refusal, the caller must call `restart`.
+   * repair of their own. If the result allows the repair, the caller must call `restart`.
    *
    * A member announces its repair before it queries the others. So if two members that can reach
    * each other both start a repair, at least one learns of the other's repair and refuses.

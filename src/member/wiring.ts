@@ -46,8 +46,8 @@ import { WatchHub } from './watches/hub.js';
  * Creates the parts of a member and passes each part its dependencies. This is the only function
  * that knows all the parts, so it is written as one list to be read from top to bottom.
  *
- * A part that uses an earlier part receives it directly. A part that uses a later part receives a
- * callback instead. None of those callbacks is called before `wire` has returned.
+ * A part receives a dependency directly if the dependency is created first. Otherwise it receives a
+ * callback. None of those callbacks is called before `wire` has returned.
  *
  * @param onFailure called when consensus has stopped because of an error
  * @param leave stops the member permanently

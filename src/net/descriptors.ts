@@ -8,8 +8,8 @@ import { IS_WINDOWS } from '../lib/files.js';
  */
 export const MIN_DESCRIPTORS = 256;
 /**
- * The number of file descriptors that are reserved, which means that clients cannot use them. If
- * the process has fewer than twice this number, half of its descriptors are reserved instead.
+ * The number of file descriptors reserved for uses other than clients. If the process has fewer
+ * than twice this number, half of its descriptors are reserved instead.
  */
 const MAX_RESERVED = 512;
 /**
@@ -22,10 +22,11 @@ const MAX_METRICS_CONNECTIONS = 100;
 const SMALL_PART = 1 / 16;
 
 /**
- * How many connections each kind of port may have. The limits leave file descriptors free for
- * databases, logs and outgoing connections: at least 312 or a quarter of all descriptors, whichever
- * is less. The member stops if a database cannot open a file, so clients must not be able to use up
- * all descriptors.
+ * How many connections each kind of port may have. Connections must not use up all file
+ * descriptors, because the member stops if a database cannot open a file.
+ *
+ * The descriptors that remain for databases, logs and outgoing connections number at least 312, or
+ * a quarter of the total if that is less.
  */
 export function connectionLimitsOfProcess() {
   const descriptors = descriptorLimit();

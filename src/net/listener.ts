@@ -101,9 +101,10 @@ export async function listen(
 
 /**
  * Whether the client disconnected before its address could be read. The requests of such a client
- * must not be executed, because their origin would be unknown. Call this before reading from the
- * socket: the call also makes the socket cache the address, so that it stays available if the
- * client disconnects later.
+ * must not be executed, because their origin would be unknown.
+ *
+ * Call this function before reading from the socket. As a side effect, the socket caches the
+ * address, which then stays available if the client disconnects later.
  */
 export function isDisconnected({ remoteAddress, localAddress }: Socket): boolean {
   // Unix sockets have neither address.
@@ -126,9 +127,8 @@ export async function assertCanListen(url: string, signal?: AbortSignal): Promis
  * Returns the address to bind. If a name has both an IPv4 and an IPv6 address, as localhost often
  * does, the IPv4 address is chosen, because clients try 127.0.0.1.
  *
- * Returns undefined for `0.0.0.0` and `::`. As in etcd, each of these means all IPv4 and IPv6
- * addresses. If Node.js is given no address, it listens on both IPv4 and IPv6, or only on IPv4 if
- * the machine has no IPv6.
+ * Returns undefined for `0.0.0.0` and `::`, which makes Node.js listen on all IPv4 addresses and,
+ * if the machine has IPv6, on all IPv6 addresses. etcd treats these two hosts in the same way.
  */
 export async function addressToBind(
   host: string,

@@ -4,8 +4,8 @@ import { CorruptRecordError } from './errors.js';
 import type { Configuration, LogEntry, LogIndex, MemberId, Term } from './messages.js';
 
 /*
- * An entry is encoded into a record once, when it is proposed. The same record is written to the
- * log on disk and sent in AppendEntries. It has this format:
+ * An entry is encoded into a record once, when the leader appends it. The same record is written to
+ * the log on disk and sent in AppendEntries. It has this format:
  *
  *   offset  size  field
  *        0     4  length of the content (n) in bytes, big-endian

@@ -46,7 +46,7 @@ const UNKNOWN: FollowerHealth = {
 
 /**
  * This function is the only place that defines whether a member is healthy (docs/decisions/0034).
- * Only the leader can judge health, and it also judges its own.
+ * Only the leader can judge the health of a member, including its own health.
  *
  * Replies to heartbeats do not prove that a member is healthy, because a member whose disk hangs
  * sends them too. As long as no entries are written, such a member looks healthy. To rule out a

@@ -16,8 +16,8 @@ export class Progress {
   /** The next index to send. It may decrease. */
   nextIndex: LogIndex;
   /**
-   * The highest index through which the log on the peer's disk matches this log. It only grows
-   * within a term, unless the peer's disk loses entries.
+   * The highest index through which the log on the peer's disk matches this log. Within a term, it
+   * decreases only if the peer's disk loses entries.
    */
   matchIndex: LogIndex = 0;
   /**
@@ -61,9 +61,9 @@ export class Progress {
    */
   heartbeatAt = -Infinity;
   /**
-   * When (clock, ms) the leader sent the latest message that the peer has accepted. If the leader
-   * reads a reply after a long delay, lastAckAt becomes recent although the reply is old. This
-   * field avoids that problem by recording the time of sending.
+   * When (clock, ms) the leader sent the latest message that the peer has accepted. Unlike
+   * lastAckAt, this time does not make an old reply look recent when the leader reads the reply
+   * after a long delay.
    */
   acceptedAt = -Infinity;
   /** Highest confirmation round that the peer has replied to: see ReadRounds. */
@@ -192,7 +192,7 @@ export function trackMembers(
 
 /**
  * Whether a removed peer has replied with a higher term. That happens if the peer has started
- * elections of its own. The leader does not step down because of such a term (thesis 4.2.3).
+ * elections of its own. Such a term does not make the leader step down (thesis 4.2.3).
  */
 export function isHigherTermOfRemovedPeer(
   {

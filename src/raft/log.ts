@@ -219,9 +219,10 @@ export class RaftLog {
   }
 
   /**
-   * Returns the index of the last entry at or before `index` whose term is at most `term`. If the
-   * entry at `index` in another log has the term `term`, the two logs cannot match after the
-   * returned index.
+   * Returns the index of the last entry at or before `index` whose term is at most `term`.
+   *
+   * Given the index and term of an entry in another log, this is the last position up to `index` at
+   * which the two logs can match.
    */
   lastIndexWithTermAtMost(index: LogIndex, term: Term): LogIndex {
     let candidate = Math.min(index, this.lastIndex);

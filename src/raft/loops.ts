@@ -24,9 +24,9 @@ import { continueTransfer, transferToBestPeer } from './rpc/timeout-now.js';
  */
 
 /**
- * When the leader measures how long it has waited for its disk, it does not count this fraction of
- * the time during which the event loop was busy. A write cannot complete while the event loop is
- * busy, so without the discount a throttled CPU could be mistaken for a hung disk.
+ * The fraction of the event loop's busy time that the leader subtracts when it measures how long it
+ * has waited for its disk. A write cannot complete while the event loop is busy, so without the
+ * discount a throttled CPU could be mistaken for a hung disk.
  */
 const BUSY_DISCOUNT = 0.8;
 

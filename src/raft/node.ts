@@ -117,8 +117,8 @@ export class RaftNode {
 
   /**
    * Call this repeatedly while `peer` belongs to a working cluster whose log has diverged from this
-   * member's log. Consensus eventually fails with DivergedError, unless this member has a leader in
-   * its own cluster.
+   * member's log. If this member stays without a leader of its own, consensus eventually fails with
+   * DivergedError.
    */
   onDivergedCluster(peer: MemberId): void {
     this.#raft.guard(() => onDivergedCluster(this.#raft, peer));
@@ -218,9 +218,11 @@ export class PeerReceiver implements PeerHandler {
    * sent.
    *
    * A MalformedMessageError is the sender's fault, and is passed on to the transport. Every other
-   * error stops the member. A MalformedMessageError reaches this method only if the message has not
-   * changed the state yet, because code that changes the state runs in Raft.guard, which catches
-   * all errors.
+   * error stops the member.
+   *
+   * It is safe to keep running after a MalformedMessageError, because the message has not changed
+   * the state. Code that changes the state runs in Raft.guard, so its errors never reach this
+   * method.
    */
   async #answer<Args extends { readonly term: Term }, Reply>(
     answer: (raft: Raft, args: Args) => Promise<Reply | null>,

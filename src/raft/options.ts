@@ -17,8 +17,10 @@ export interface RaftOptions {
   readonly snapshotCatchupEntries: number;
   /**
    * When the log in memory exceeds this size, it is compacted at once to half of this size, unless
-   * peers still need older entries. This setting also limits the size of the committed entries that
-   * are not applied yet, and the size of the log on disk (see compaction.ts).
+   * peers still need older entries.
+   *
+   * This setting also limits the size of the committed entries that are not applied yet, and the
+   * size of the log on disk (see compaction.ts).
    */
   readonly maxLogBytes: number;
   /**

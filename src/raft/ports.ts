@@ -127,8 +127,8 @@ export interface StateMachine {
 /**
  * Sends RPCs to a peer. Each method resolves to the reply, however late it arrives, or to null if
  * no reply will come because the connection has closed or the peer does not respond. The methods
- * never reject. Messages may arrive late or out of order, but a request arrives at most once.
- * Otherwise a forwarded proposal could be appended twice.
+ * never reject. Messages may arrive late or out of order, but a request must arrive at most once,
+ * because a duplicate could append a forwarded proposal twice.
  */
 export interface Transport extends PeerSender {
   /**

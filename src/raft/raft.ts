@@ -639,16 +639,16 @@ export class Raft {
 }
 
 /**
- * After startup, a member waits this many heartbeat intervals before it starts an election. A
- * working leader would have sent a heartbeat by then.
+ * After startup, a member with peers waits at least this many heartbeat intervals before it starts
+ * an election. A working leader would have sent a heartbeat by then.
  */
 export const HEARTBEATS_BEFORE_ELECTION = 3;
 
 /**
  * How much of the first election timeout counts as already elapsed when the member starts. As in
  * etcd, this head start lets a new cluster elect its leader sooner. It applies only if pre-vote is
- * enabled, because an early election then does no harm. A member that is the only voter does not
- * wait at all.
+ * enabled, because pre-vote keeps an early election from disrupting a working leader. A member that
+ * is the only voter does not wait at all.
  */
 function headStartMs(
   { preVote, electionTimeoutMs, heartbeatIntervalMs }: RaftOptions,

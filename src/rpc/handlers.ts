@@ -54,8 +54,8 @@ export interface CallBudget {
    */
   readonly isCancelled: boolean;
   /**
-   * Whether the client may create another watch. It is false if the client already holds too much
-   * memory.
+   * Whether the client may create another watch, or begin to wait for a lock or an election. It is
+   * false if the client already holds too much memory.
    */
   readonly mayGrow: boolean;
   /**
@@ -79,9 +79,8 @@ export interface CallBudget {
   whenRoom(run: () => void): void;
   /**
    * Wraps `callback` so that a cancelled RPC does not keep it in memory. The returned function
-   * passes its argument to `callback`. If the RPC is cancelled before that function is invoked,
-   * `callback` is invoked at once with undefined, and the wrapper drops its reference to
-   * `callback`. Only one wrapped callback can be pending at a time.
+   * passes its argument to `callback`. If the RPC is cancelled first, `callback` is called at once
+   * with undefined and then released. Only one wrapped callback can be pending at a time.
    */
   untilCancelled<T>(callback: (value: T | undefined) => void): (value: T) => void;
 }
@@ -142,8 +141,8 @@ export interface CallContext extends RequestProgress {
   readonly isFlooding?: boolean;
   /**
    * The authenticated user, or null if the caller is not authenticated. While authentication is
-   * enabled, the authorize interceptor sets this field, and does so again for each message of a
-   * stream. For in-process calls it is set from the start.
+   * enabled, `Authorizer` sets this field for each unary request and for each message of a stream.
+   * For in-process calls it is set from the start.
    */
   caller?: Credentials | null;
   readonly budget: CallBudget;

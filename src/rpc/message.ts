@@ -5,8 +5,7 @@ export const EMPTY: Buffer = Buffer.alloc(0);
 /** Describes an enum that is defined in a proto file. */
 export interface EnumType {
   /**
-   * The name of the enum in etcd's Go code, such as `etcdserverpb.Compare_CompareResult`. The JSON
-   * gateway uses it in error messages.
+   * The name of the enum in etcd's Go code, such as `etcdserverpb.Compare_CompareResult`.
    */
   readonly name: string;
   readonly values: Readonly<Record<string, number>>;
@@ -18,7 +17,7 @@ export interface EnumType {
 export interface Field {
   /** The name in the proto file. */
   readonly name: string;
-  /** The name of the field in the TypeScript type and in JSON. It is written in lowerCamelCase. */
+  /** The lowerCamelCase name that the TypeScript type uses. JSON requests may use it too. */
   readonly property: string;
   readonly number: number;
   readonly kind:

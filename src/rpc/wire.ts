@@ -25,7 +25,7 @@ const MAX_DEPTH = 512;
 /**
  * The default limit on the number of items (fields, embedded messages and packed values) in a
  * message. In effect there is no limit, because that many items would not fit into memory. The
- * value is still low enough for V8 to store it as a small integer.
+ * value is chosen so that V8 can store it as a small integer.
  */
 const ANY_ITEMS = 2 ** 30 - 1;
 

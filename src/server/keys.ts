@@ -41,8 +41,9 @@ export async function readKeys(config: ServerConfig, logger: Logger) {
 }
 
 /**
- * Sets up TLS for peer traffic. Resolves to null if no peer TLS options are given, and neither this
- * member's peer URLs nor `peerUrls` include a secure URL.
+ * Sets up TLS for peer traffic. TLS is needed if peer TLS options are given, or if there is a
+ * secure URL among this member's peer URLs or in `peerUrls`. Otherwise this function resolves to
+ * null.
  *
  * @throws TlsFileError
  */

@@ -151,8 +151,8 @@ function peerListenUrls({ listenPeerUrls }: ServerConfig, member: Member): reado
 function mayBeAbsent(member: Member, peer: bigint): boolean {
   const members = member.members();
   const record = members.find(({ id }) => id === peer);
-  // The peer is unknown if this member has not yet applied the entry that adds it. Its absence is
-  // then expected only in a self-managed cluster.
+  // The peer has no record if this member has not yet applied the peer's addition. The peer's
+  // absence is then expected only in a self-managed cluster.
   if (!record) return members.some(({ management }) => management);
   const { isLearner, management, incarnation } = record;
   return isLearner && !!management && (management.isStopping || !incarnation);

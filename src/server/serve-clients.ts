@@ -146,9 +146,9 @@ async function openTracing({ config, resources }: Startup, logger: Logger) {
 }
 
 /**
- * Resolves when clients can be served. This is the case when the member is ready, or when it has
- * data but still has no leader after MAX_READY_WAIT_MS. Never resolves if the member is stopped
- * first.
+ * Resolves when clients can be served. This is the case when the member has caught up with the
+ * cluster, or when it has data but still has no leader after MAX_READY_WAIT_MS. Never resolves if
+ * the member is stopped first.
  */
 async function untilServing(member: Member, ready: Promise<void>, logger: Logger): Promise<void> {
   let isReady = false;

@@ -73,10 +73,9 @@ export interface Database {
    */
   sizeOf(range: ScanRange): Promise<number>;
   /**
-   * Rewrites a range of at most PART_BYTES to drop its deleted and replaced values. Such a value is
-   * kept, however, if a view that is still open was taken before the value was deleted or replaced.
-   * Reads and writes continue during the rewrite. Neither bound of the range may be the key of an
-   * existing record.
+   * Rewrites a range of at most PART_BYTES to drop its deleted and replaced values. Values that an
+   * open view can still read are kept. Reads and writes continue during the rewrite. Neither bound
+   * of the range may be the key of an existing record.
    */
   compact(range: ScanRange): Promise<void>;
   /** An estimate of the temporary disk space that `writeTables` or `compact` would need now. */
@@ -110,9 +109,10 @@ export interface UnreadableEnd {
 }
 
 /**
- * The data directory of one member, which holds databases and small files by name. A crash can
- * leave a database in a state in which it can be removed but not opened. This can happen if the
- * crash comes after `remove` was called, or between the creation of a database and its first write.
+ * The data directory of one member, which holds databases and small files by name.
+ *
+ * A crash during the removal of a database, or between its creation and its first write, can leave
+ * the database impossible to open. It can always be removed.
  */
 export interface Disk {
   /** The path of the directory, for use in messages. */

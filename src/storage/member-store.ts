@@ -127,8 +127,8 @@ export async function createMemberStore(disk: Disk, member: NewMember): Promise<
 }
 
 /**
- * Checks that createMemberStore would remove no data, except what an earlier, interrupted call of
- * createMemberStore has left behind.
+ * Checks that the directory holds no data that createMemberStore would destroy. Leftovers of an
+ * interrupted call of createMemberStore do not count as data.
  *
  * @throws DamageError
  */

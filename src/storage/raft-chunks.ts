@@ -76,8 +76,7 @@ export class RaftChunks {
   }
 
   /**
-   * Adds `entries` to the next write. They replace any existing entries whose index is at least
-   * that of `entries[0]`.
+   * Adds `entries` to the next write. They replace any existing entries from `entries[0].index` on.
    */
   append(entries: readonly LogEntry[]): void {
     const first = entries[0]!.index;

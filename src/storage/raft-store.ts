@@ -33,11 +33,13 @@ const MEMBERS_KEY = Buffer.from('m');
 const HISTORY_KEY = Buffer.from('t');
 
 /**
- * If its write-ahead log is missing or truncated, LevelDB silently reverts to an earlier state. To
- * detect this, the checkpoint file in the data directory records how many writes the database must
- * at least contain. The file is replaced before a change of term, vote, incarnation or generation
- * is acknowledged, and when the store is closed. Replacing it for every entry would cost too much
- * (docs/decisions/0003). The file also names the database that holds the log.
+ * The checkpoint file names the database that holds the log, and records the minimum number of
+ * writes that this database must contain. The number reveals lost writes: LevelDB silently reverts
+ * to an earlier state if its write-ahead log is missing or truncated.
+ *
+ * The file is replaced before a change of term, vote, incarnation or generation is acknowledged,
+ * and when the store is closed. Replacing it for every entry would cost too much
+ * (docs/decisions/0003).
  */
 export const CHECKPOINT_FILE = 'log.meta';
 interface Checkpoint extends Pick<LogState, 'serial' | 'writes'> {
@@ -96,13 +98,13 @@ interface Pending {
 
 /**
  * Stores the Raft log, the term and the vote in a LevelDB database. Changes that arrive while a
- * write is in flight share the next write, which is one synced batch with one chunk of entries and
- * one state record (group commit).
+ * write is in flight share the next write, which is one synced batch with the new entries and one
+ * state record (group commit).
  *
  * A compaction deletes no keys, because LevelDB would then rewrite its files while writes wait.
- * Instead, it copies the few remaining entries to a new database, and removes the old one as a
- * whole. As a result, the log rarely fills LevelDB's write buffer, so LevelDB writes each entry to
- * disk only once (docs/decisions/0028).
+ * Instead, the compaction copies the few remaining entries to a new database, and removes the old
+ * one as a whole. As a result, the log rarely fills LevelDB's write buffer, so LevelDB writes each
+ * entry to disk only once (docs/decisions/0028).
  *
  * Invariant: changes reach the disk in the order of the calls, and no call resolves before its
  * batch is synced. The database named in the checkpoint file contains the changes of all calls that
@@ -121,7 +123,7 @@ export class RaftStoreOnDisk implements RaftStore {
   #checkpointWrites: number;
   /**
    * The changes that are waiting to be written. The queue cannot grow without limit, because Raft
-   * stops appending when too many bytes are uncommitted.
+   * stops appending when too many bytes are waiting to be applied.
    */
   #queue: Pending[] = [];
   #writing: Promise<void> | null = null;

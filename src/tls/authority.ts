@@ -123,8 +123,8 @@ export class Authority {
       await createFile(files.key, keyPem, PRIVATE);
       await createFile(files.cert, cert, PUBLIC);
       await createFile(files.ca, await readFile(authorityFiles(this.directory).cert), PUBLIC);
-      // Make the folder readable for everyone, because only the key is secret. If a member runs as
-      // a different user, only the key file then has to be owned by that user.
+      // Make the folder readable for everyone, because only the key is secret. To run the member as
+      // a different user, an operator then just changes the owner of the key file.
       await chmod(draft, 0o755);
       await syncFile(draft);
       await renameFile(draft, join(this.directory, owner.name));

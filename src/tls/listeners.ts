@@ -86,9 +86,10 @@ const HANDSHAKE_MS = 30_000;
 /**
  * Paces TLS handshakes. Node answers a ClientHello as soon as the whole message has arrived, and
  * computing the answer blocks the event loop for milliseconds. This queue therefore hands Node only
- * one complete ClientHello per turn of the event loop, so that Raft heartbeats continue. Each port
- * has its own queue, and within a queue the remote hosts take turns. As a result, members do not
- * wait behind clients or unauthenticated callers.
+ * one complete ClientHello per turn of the event loop, so that Raft heartbeats continue.
+ *
+ * Each port has its own queue, so members do not wait behind clients. Within a queue, the remote
+ * hosts take turns, so a flood from one host does not hold up the others.
  */
 export class HandshakeQueue {
   /**

@@ -94,7 +94,7 @@ export function notAllowedReason(
   const name = readCommonName(certificate);
   if (name !== null && commonNames.includes(name)) return null;
   if (hostnames.some((host) => isGoodFor(certificate, host))) return null;
-  return `its certificate (${name ?? 'without a common name'}) is not an allowed one`;
+  return `its certificate (${name ?? 'without a common name'}) has no allowed name`;
 }
 
 /**

@@ -131,9 +131,10 @@ async function greet(socket: Socket, greeting: Buffer): Promise<Buffer> {
 }
 
 /**
- * Performs the listener's side of the handshake. This is needed even if this member has no secret.
- * Rejects with DisconnectedError if the caller disconnects, and with an error that gives the reason
- * if the handshake fails in another way.
+ * Performs the listener's side of the handshake. A member without a secret calls this function too,
+ * because it must answer the greeting of a caller that has one. Rejects with DisconnectedError if
+ * the caller disconnects, and with an error that gives the reason if the handshake fails in another
+ * way.
  */
 export function acceptCaller(socket: Socket, secret: PeerSecret | null): Promise<Socket> {
   return withinTime(socket, async () => {

@@ -27,9 +27,9 @@ const NAME = { commonName: 'raftkv-peer' };
 export type SecretKey = Readonly<Awaited<ReturnType<typeof deriveKey>>>;
 
 /**
- * Derives a key pair from a secret. All members with that secret get the same pair. Each end of a
- * TLS 1.3 connection presents a certificate with the public key, and accepts the other end only if
- * it presents the same key. The rest of the certificate is ignored, so clocks and host names do not
+ * Derives a key pair from a secret. All members with that secret get the same pair. Both ends of a
+ * TLS 1.3 connection present a certificate with the public key, and each end checks that the other
+ * end's key equals its own. The rest of the certificate is ignored, so clocks and host names do not
  * matter.
  */
 export async function deriveKey(secret: string) {

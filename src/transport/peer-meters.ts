@@ -11,7 +11,7 @@ export class PeerMeter {
   receivedFailures = 0;
   /** The peer is reachable. */
   isActive = false;
-  /** raftkv version of the peer. Null until the peer has called this member. */
+  /** raftkv version of the peer. Null until the first handshake with the peer. */
   version: string | null = null;
   /** The number of times that the peer has become unreachable. */
   disconnections = 0;

@@ -52,7 +52,7 @@ export interface PeerOptions extends PeerSecurity {
   readonly mayBeAbsent?: (id: MemberId) => boolean;
 }
 
-/** The connections for one kind of message. */
+/** The two connections to a peer, one opened by each end, that carry one kind of message. */
 class Line {
   /** The connection that this member has opened. */
   own: PeerStream | null = null;
@@ -144,7 +144,8 @@ export class Peer {
 
   /**
    * Starts using a connection that the peer has opened. It replaces the previous incoming
-   * connection of the same kind, because that one may have closed without this member noticing.
+   * connection of the same kind, because the previous connection may have closed without this
+   * member noticing.
    */
   accept(stream: PeerStream, introduction: Introduction): void {
     const line = introduction.isForEntries ? this.#entries : this.#messages;

@@ -42,11 +42,11 @@ interface PeerPortOptions {
    */
   readonly maxConnections?: number;
   /**
-   * The memory budget for clients. The memory that a caller on the peer port uses also counts
-   * against this budget until the caller is known to be a member.
+   * The memory budget for clients. A caller on the peer port counts against this budget until it
+   * has been identified as a member.
    */
   readonly budget?: MemoryBudget;
-  /** Handles the Join service. Set only in a self-managed cluster. */
+  /** Handles the Join service. A member of a static cluster sets it only while it has no data. */
   readonly join?: JoinHandler | undefined;
   /** Describes the cluster. Returns null while this member does not know its cluster yet. */
   readonly describeCluster?: () => ClusterDescription | null;

@@ -93,7 +93,7 @@ test('keeps answering at five times its capacity, and appends no request that it
     ).filter(({ id }) => id === member.memberId);
     return status?.findings.map(({ message }) => message);
   };
-  assert.deepEqual(await findings(), ['overloaded, refuses requests of 10.0.0.1']);
+  assert.deepEqual(await findings(), ['overloaded, refuses requests from 10.0.0.1']);
   await sim.pass(30_000);
   assert.deepEqual(await findings(), []);
 });

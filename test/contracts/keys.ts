@@ -119,7 +119,7 @@ export const KEYS: Cases = {
     assert.equal(compared.succeeded, true);
   },
 
-  async 'a namespace isolates its keys, also when nested'({ join, raw, name }) {
+  async 'a namespace isolates its keys, even when nested'({ join, raw, name }) {
     const coordinator = join({ namespace: `${name}/` });
     const inner = coordinator.namespace('in/', { codec: json<number[]>() });
     await inner.put('key', [1]);

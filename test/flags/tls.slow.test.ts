@@ -98,7 +98,7 @@ test(
     );
     assert.equal(await shake(lone.client, good, { minVersion: 'TLSv1.3' }), null);
     await member.said(isRevoked);
-    await member.said(/"reason":"its certificate \(elsewhere\) is not an allowed one"/);
+    await member.said(/"reason":"its certificate \(elsewhere\) has no allowed name"/);
   },
 );
 
@@ -184,7 +184,7 @@ test(
       assert.equal(await shake(lone.peer, refused), null);
     }
     await member.said(isRevoked);
-    await member.said(/"reason":"its certificate \(elsewhere\) is not an allowed one"/);
+    await member.said(/"reason":"its certificate \(elsewhere\) has no allowed name"/);
     member.signal('SIGTERM');
     assert.equal(await member.ended, 0);
 

@@ -242,7 +242,7 @@ const ENDING: readonly (readonly [what: string, bytes: Buffer, expected: RegExp]
   [
     'sends a frame that is too large',
     Buffer.from([0xff, 0, 0, 0, 0, 0, 0, 0, 1]),
-    /^14 a frame of 16711680 bytes$/,
+    /^14 frame too large: 16711680 bytes$/,
   ],
 ];
 for (const [what, bytes, expected] of ENDING) {

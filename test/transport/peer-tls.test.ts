@@ -125,9 +125,9 @@ const strangers: readonly (readonly [string, () => Pair, RegExp])[] = [
   [
     'of another name',
     () => issue('named', { commonName: 'client' }),
-    /\(client\) is not an allowed one$/,
+    /\(client\) has no allowed name$/,
   ],
-  ['without a name', () => issue('nameless', {}), /without a common name\) is not an allowed one$/],
+  ['without a name', () => issue('nameless', {}), /without a common name\) has no allowed name$/],
   [
     'for another place',
     () => issue('away', { commonName: 'member', hosts: ['10.9.8.7'] }),

@@ -1,9 +1,10 @@
 /*
  * Implements `--initial-root-password-file`. This module creates the user root and enables
- * authentication, using the same three commands as an administrator would. It needs no new kind of
- * command, so it works even if some member has not started yet or runs release 0.2.0. The auth
- * revision shows which command is next, so any member can continue the sequence after a crash, and
- * several members can run it concurrently (docs/design/backups.md).
+ * authentication, using the same three commands as an administrator would. Because every release
+ * knows these commands, this works even if some member runs release 0.2.0 or has not started yet.
+ *
+ * The auth revision shows which command is next, so any member can continue the sequence after a
+ * crash, and several members can run it concurrently (docs/design/backups.md).
  */
 import { type AuthView, ROOT } from '../../kv/auth/auth-store.js';
 import { AuthOperation, CommandKind, encodeAuthCommand } from '../../kv/commands.js';

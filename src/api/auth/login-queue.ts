@@ -13,8 +13,8 @@ import { CONTEXT_CANCELED, StatusError } from '../errors.js';
 export type WaitingCall = Pick<UnaryContext, 'peerAddress' | 'onCancel'>;
 
 /**
- * A queued job. It calls `endTurn` if it does something expensive, so that other callers come next.
- * Otherwise further jobs of the same caller may run in the same turn.
+ * A queued job. A job that does expensive work calls `endTurn`, so that another caller is served
+ * next. If a job does not call `endTurn`, more jobs of the same caller may run in the same turn.
  */
 export type Work<T> = (endTurn: () => void) => Promise<T>;
 
@@ -42,13 +42,17 @@ interface Connection {
 
 /**
  * Runs work for callers that are not authenticated yet, one job at a time, so that a flood of calls
- * mostly delays the client that sends it. Turns rotate on four levels. First, hosts take turns.
- * Within a host, the connections that have sent wrong credentials alternate with those that have
- * not. Within each of these two sets, the groups that are passed to `run` take turns. Within a
- * group, connections take turns.
+ * mostly delays the client that sends it. Turns rotate on four levels:
  *
- * The queue has no size limit that a flood could exhaust. Instead, the memory of a call is charged
- * to its connection, and a cancelled call is removed immediately.
+ * 1. Hosts take turns.
+ * 2. A host's connections form two sets, which alternate: connections that have sent wrong
+ *    credentials, and all others.
+ * 3. Within each set, the groups of jobs take turns (see `run`).
+ * 4. Within a group, connections take turns.
+ *
+ * The queue has no size limit, because a flood could fill a bounded queue and lock others out.
+ * Instead, the memory of a call is charged to its connection, and a cancelled call is removed
+ * immediately.
  */
 export class LoginQueue {
   readonly #connections = new Map<string, Connection>();

@@ -17,9 +17,10 @@ const DEFAULT_PASSWORD_COST = 10;
 const MIN_COST = 4;
 const MAX_COST = 31;
 /**
- * A stored hash whose cost exceeds both this value and `--bcrypt-cost` is treated as matching no
- * password. The reason is that all logins wait while a hash is computed, which takes about two
- * seconds at this cost and days at the maximum cost.
+ * Limits the cost of hashes that were created elsewhere. If the cost of a stored hash exceeds both
+ * this value and `--bcrypt-cost`, the user cannot log in with a password. The limit is needed
+ * because all logins wait while a hash is computed. That takes about two seconds at cost 14, and
+ * days at MAX_COST.
  */
 const MAX_FOREIGN_COST = 14;
 /**
@@ -53,9 +54,9 @@ export function noPassword(): KvError {
  * Hashes and verifies passwords with bcrypt, as etcd does. It handles one password at a time, so it
  * never uses more than one processor core.
  *
- * A password is not examined until its turn in the queue comes. If it is wrong, it is always hashed
- * and counted as a failure. A caller therefore cannot test a guess cheaply by checking whether the
- * response comes early.
+ * Correct passwords are cached, but the cache is consulted only when the call's turn in the queue
+ * comes. Otherwise an attacker could test a guess cheaply, by checking whether the response comes
+ * at once. Every wrong password is hashed and counted as a failure.
  */
 export class Passwords {
   readonly counts = { failed: 0 };

@@ -32,9 +32,8 @@ export interface TokenScheme {
     call: WaitingCall & Pick<CallContext, 'remainingMs'>,
   ): Promise<IssuedToken>;
   /**
-   * Returns the user that a token belongs to, or null if the token is invalid. This method runs for
-   * every call, so to stay cheap it returns a promise only if it has to wait. The promise rejects
-   * if the call is cancelled.
+   * Returns the user that a token belongs to, or null if the token is invalid. For speed, this
+   * method returns a promise only if it has to wait. The promise rejects if the call is cancelled.
    */
   verify(token: string, call: WaitingCall): Credentials | null | Promise<Credentials | null>;
 }

@@ -71,9 +71,9 @@ export class GatewayCall implements UnaryContext {
   }
 
   /**
-   * Passes each chunk of the request body to `take`, which returns an iterator over the steps of
-   * its work. These steps run when the scheduler gives this client a turn. Resolves when the body
-   * or the call ends, and rejects if `take` throws.
+   * Passes each chunk of the request body to the generator function `take`. The generator advances
+   * whenever the scheduler gives this client a turn. Resolves when the body or the call ends, and
+   * rejects if `take` throws.
    */
   async receive(take: (part: Buffer) => Iterator<void, void>): Promise<void> {
     const { request } = this;

@@ -82,9 +82,9 @@ function hasLongName(text: string): boolean {
   let count = 0;
   for (const [, content = '', colon] of text.matchAll(STRING_OR_NAME)) {
     if (colon && content.length > MAX_HASHED_LENGTH) return true;
-    // An acceptable text has at most MAX_VALUES values and at most one name per value. A text with
-    // more strings than that is invalid JSON. The parser will stop at the syntax error, so the rest
-    // of the text need not be scanned.
+    // The caller has checked that the text has at most MAX_VALUES values. Each value has at most
+    // one name, so a text with more than 2 * MAX_VALUES strings has a syntax error. The parser will
+    // stop at that error and never see the remaining names.
     if (++count > 2 * MAX_VALUES) break;
   }
   return false;

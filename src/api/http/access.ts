@@ -72,10 +72,12 @@ function isHostAccepted(
 }
 
 /**
- * Whether a browser may have sent the request. After DNS rebinding, browsers send no `Sec-Fetch-*`
- * headers, and their GET requests have no `Origin` header, but they always send `Accept-Language`.
- * Node's `fetch` also sends `Accept-Language`. Unlike any browser, however, it sends
- * `Sec-Fetch-Mode` without `Sec-Fetch-Site`, so its requests can be told apart.
+ * Whether a browser may have sent the request.
+ *
+ * In a DNS rebinding attack, a browser's GET request has neither `Origin` nor `Sec-Fetch-*`
+ * headers, so it is recognized by `Accept-Language`. Node's `fetch` sends that header too. To
+ * exclude Node, this function checks for `Sec-Fetch-Mode` without `Sec-Fetch-Site`, a combination
+ * that no browser sends.
  */
 function isFromBrowser({ method, headers }: IncomingMessage): boolean {
   if (headers.origin !== undefined || headers['sec-fetch-site'] !== undefined) return true;

@@ -40,9 +40,9 @@ const STRING_BYTES = 32;
 
 const END_OF_HEADERS = Buffer.from('\r\n\r\n');
 /**
- * The minimum size of the slices in which input is passed to the HTTP parser. It is small enough
- * that a slice holds only a few requests, and large enough that a body with many empty lines is not
- * cut into many slices.
+ * The minimum size of the slices in which input is passed to the HTTP parser. A slice ends at the
+ * first empty line after this many bytes. A larger value would put many requests into one slice,
+ * and a smaller value would cut a body with many empty lines into too many slices.
  */
 const MIN_SLICE_BYTES = 128;
 
@@ -110,8 +110,8 @@ export class HttpServer {
     // There is no request timeout, because the body of a JSON stream may never end. The timeout of
     // the socket detects a stalled request instead.
     const limits = { keepAliveTimeout: 0, requestTimeout: 0, maxHeaderSize: MAX_HEADER_BYTES };
-    // Every request must reach #onRequest, because pipelining is detected only there. So Node must
-    // not answer any request by itself.
+    // Prevent Node from answering any request by itself. Every request must reach #onRequest, which
+    // detects pipelining.
     const onRequest: RequestListener = (request, response) => this.#onRequest(request, response);
     const options = { ...limits, requireHostHeader: false, IncomingMessage: RequestWithShortNames };
     this.#server = createServer(options, onRequest);
@@ -200,8 +200,8 @@ function inTurns(
   let state: 'idle' | 'waiting' | 'reading' = 'idle';
   let chargedBytes = 0;
   const read: Task = () => {
-    // If a response has ended in the meantime, all memory charged to the connection was released at
-    // that point. So never release more than is still charged.
+    // Release no more than the connection currently holds. A response may have ended while this
+    // task was waiting, and the end of a response releases all of the connection's memory.
     memory.add(-Math.min(chargedBytes, memory.heldBytes));
     chargedBytes = 0;
     state = 'reading';

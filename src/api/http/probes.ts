@@ -20,7 +20,7 @@ interface PageContent {
   readonly contentType?: string;
 }
 
-/** Counts how often /health has succeeded and failed. The metrics report these counts. */
+/** Counts successful and failed requests to /health. The metrics report these counts. */
 export interface HealthCounts {
   successes: number;
   failures: number;
@@ -55,8 +55,8 @@ export function probes(
       if (!isExpected(thrown)) throwStatus(thrown);
     }
   };
-  // A member whose data is being replaced is not ready, but it passes the liveness check, because
-  // it must not be restarted.
+  // A member whose data is being replaced fails the readiness check. It passes the liveness check,
+  // because a failure there would cause a restart.
   const livenessRead: Check = async () => {
     if (!member.isReplacingData) {
       await localRead((error) => isRefusal(error) || isDataUnavailable(error));

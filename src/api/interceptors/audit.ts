@@ -62,7 +62,7 @@ export interface AuditOptions {
 const REJECTION_TEXTS = new Set<string>([EtcdError.userEmpty, EtcdError.permissionDenied]);
 
 /**
- * The maximum number of entries that one user can cause per hour with calls that are rejected or
+ * The maximum number of entries per user and hour. The limit applies to calls that are rejected or
  * that need no permission. Without a limit, anybody could fill the log files within minutes and
  * push out all other entries.
  */
@@ -102,8 +102,8 @@ export class Audit {
     const { audit } = method;
     const isSelected = audit === 'ADMIN' || (audit === 'WRITE' && this.options.level === 'all');
     if (!isSelected && !isRejection(failure)) return;
-    // Summarize a failed call only once it is certain to be recorded, so that a flood of rejected
-    // calls costs little.
+    // For a failed call, build the summary later, after the hourly limit has been checked. That
+    // keeps a flood of rejected calls cheap.
     let about = failure === null ? summarize() : null;
     // The Alarm method can both list alarms (action GET) and change them. Calls that only list
     // alarms are not recorded.
@@ -138,8 +138,8 @@ export class Audit {
 
   /**
    * Whether the call is exempt from the hourly limit. A call is exempt if it comes from an
-   * administrator, or if it is a write by a user who has some write permission. Rejected calls are
-   * never exempt.
+   * administrator, or if it is a write by a user who has some write permission. While
+   * authentication is disabled, all successful calls are exempt. Rejected calls are never exempt.
    */
   #isPrivileged(user: string | null, { access, audit }: Method, failure: CallStatus | null) {
     const { view } = this.auth;

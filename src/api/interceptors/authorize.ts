@@ -21,9 +21,8 @@ type Access = Method['access'];
 const OVERHEAD_BYTES = 1024;
 
 /**
- * The status with which to reject a call, or null if the call may begin. Every call needs a
- * decision, so decisions must be cheap. A promise is therefore used only if the result is not
- * available immediately.
+ * The status with which to reject a call, or null if the call may begin. For speed, a promise is
+ * used only if the result is not available immediately.
  */
 type Decision = CallStatus | null | Promise<CallStatus | null>;
 

@@ -70,9 +70,9 @@ export class Interceptors {
   constructor(private readonly parts: InterceptorParts) {
     this.#leader = new LeaderMonitor(parts.member, parts.clock);
     this.#slowRequests = new SlowRequests(parts);
-    // When an etcd cluster is restored, all its connections break. To match that, end all streams
-    // after a restore. Clients such as Patroni re-read their keys only after a disconnect, and
-    // ignore a cancelled watch.
+    // End all streams after a restore, as happens when an etcd cluster is restored. Cancelling the
+    // watches would not be enough: clients such as Patroni ignore a cancelled watch, and do not
+    // re-read their keys until they are disconnected.
     parts.member.onRestored(() => {
       for (const abort of [...this.#aborts]) abort(SERVER_STOPPED);
     });
@@ -93,8 +93,9 @@ export class Interceptors {
         [...streams].map(([path, handler]) => [path, this.#stream(methodAt(path), handler)]),
       ),
       authenticate: (call) => this.parts.authorizer.authenticate(call),
-      // Only these methods may be refused before their request is decoded. Txn is not among them,
-      // because only decoding shows whether a transaction releases a lock, which is urgent.
+      // Only these methods may be refused before their request is decoded. Txn is left out because
+      // a transaction may release a lock. Such a transaction is urgent, and cannot be recognized
+      // without decoding it.
       earlyAdmission: new Map([
         [KVService.Put.path, admission],
         [KVService.Range.path, admission],

@@ -8,10 +8,11 @@ import type { MemberApi } from '../../member/api.js';
 const CHECKS_WITHOUT_LEADER = 4;
 
 /**
- * When the member has had no leader for some time, this class ends the streams that require one.
- * Opening such a stream during an election is still allowed: after a leader fails, many clients
- * reopen their watches on members that do not know the new leader yet, and etcd's clients never
- * retry a watch that was rejected.
+ * Ends the streams that require a leader when the member has had no leader for some time.
+ *
+ * Such a stream may be opened during an election. After a leader fails, many clients reopen their
+ * watches on members that do not know the new leader yet. Rejecting these watches would end them
+ * permanently, because etcd's clients do not retry a rejected watch.
  */
 export class LeaderMonitor {
   readonly #streams = new Set<() => void>();

@@ -6,7 +6,7 @@ import type { Method } from '../../rpc/service.js';
 import { MalformedMessageError } from '../../rpc/wire.js';
 import { findEnumName, readField } from '../fields.js';
 
-/** A summary shows at most this many key ranges, and at most this many strings of each field. */
+/** A summary shows at most this many key ranges, and this many elements of each repeated field. */
 const MAX_SHOWN = 16;
 /** Matches control characters and invalid UTF-8. A key that contains either is shown in base64. */
 const UNREADABLE = /[^\P{C}]|\ufffd/u;

@@ -94,8 +94,8 @@ export function authService(
 
   /**
    * Returns the password hash to store. If the request has no plaintext password, the hash is taken
-   * from its `hashedPassword` field. If that field is also empty, no password will match the stored
-   * hash.
+   * from its `hashedPassword` field. If both are empty, the result is an empty hash, which matches
+   * no password.
    */
   const newHash = async (
     request: AuthUserChangePasswordRequest,

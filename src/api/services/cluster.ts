@@ -61,8 +61,8 @@ export function clusterService(
 }
 
 /**
- * Encodes the `members` field of a response. The field has the same number in all responses of this
- * service except MemberAddResponse, so the result can be used for any of the others.
+ * Encodes the `members` field of a response. The result is valid for every response of this service
+ * except MemberAddResponse, where the field has a different number.
  */
 function encodeMembers(members: readonly MemberRecord[]): Buffer {
   return MemberListResponse.encode({ members: sorted(members) });

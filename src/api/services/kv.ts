@@ -77,8 +77,8 @@ export function kvService(
   };
 
   /**
-   * This closure must not capture the request, or the request would stay in memory until the
-   * outcome is known.
+   * Creates the callback that sends the reply. It is defined outside the handler so that it does
+   * not capture the request, which would keep the request in memory until the outcome is known.
    */
   const responder =
     (reply: UnaryReply): Done<KvResult> =>

@@ -219,8 +219,8 @@ async function catchUp(
 
 /**
  * Sends the backup and always closes it. As in etcd, `remaining_bytes` counts only the bytes of the
- * database, not the SHA-256 checksum that follows them. The field is therefore 0 both in the
- * response that ends the database and in the response that carries the checksum.
+ * database, not the SHA-256 checksum that follows them. The field is therefore already 0 in the
+ * response that ends the database, although the checksum is still to come.
  */
 async function sendBackup(backup: Backup, isConfirmed: boolean, send: SendResponse): Promise<void> {
   const fields = { version: ETCD_CLUSTER_VERSION, raftkvIsUnconfirmed: !isConfirmed };

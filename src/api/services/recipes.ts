@@ -135,10 +135,11 @@ export class RecipeStore implements QueueStore {
 
   /**
    * Resolves after the first event for which `isLast` returns true, or when a compaction ends the
-   * watch. Rejects when the caller loses the permission to read the keys. This method calls
-   * `member.watch` directly instead of using the Watch service, so that an event arrives in the
-   * event loop turn in which it occurs. As a result, requests from the previous owner of a lock and
-   * from the next owner can be stored in one disk write.
+   * watch. Rejects when the caller loses the permission to read the keys.
+   *
+   * This method calls `member.watch` directly instead of using the Watch service, so that it sees
+   * an event in the same turn of the event loop. When a lock changes hands, the requests of the old
+   * and the new owner can then share one disk write.
    */
   untilEvent(
     { key, rangeEnd = '' }: KeySelector,
@@ -265,7 +266,8 @@ export class Recipes {
 
   /**
    * Adds a key to the queue of the lock or election called `name`, and waits until that key is the
-   * oldest in the queue. Removes the key if the client has cancelled the call.
+   * oldest in the queue. If the call fails or is cancelled while it waits, `#remove` cleans up the
+   * key.
    *
    * @param value if null, an existing key keeps its value
    * @param lost the error message to use if the key is deleted while the call waits
@@ -315,10 +317,14 @@ export class Recipes {
   }
 
   /**
-   * Removes the key of a failed call, except in two cases. The key is kept if a later call has
-   * written it. It is also kept if it existed before this call and is the oldest in the queue,
-   * because an earlier call may have told its client that the key is the owner. This method never
-   * rejects. If the cluster has no quorum, the key remains until its lease expires.
+   * Removes the key of a failed call, except in two cases:
+   *
+   * - A later call has written the key.
+   * - The key existed before this call and is the oldest in the queue. An earlier call may then
+   *   have told its client that the key is the owner.
+   *
+   * This method never rejects. If the cluster has no quorum, the key remains until its lease
+   * expires.
    */
   async #remove(
     store: RecipeStore,

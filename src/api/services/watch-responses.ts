@@ -68,8 +68,8 @@ export class EventResponses {
 
   /**
    * Encodes the `events` field for one part of a revision whose events are delivered in several
-   * parts. The result is cached regardless of `prevKv`, because all watches that receive the same
-   * array of events have the same `prevKv`.
+   * parts. `prevKv` is not part of the cache key, because all watches that receive the same array
+   * of events have the same `prevKv`.
    */
   eventsField(events: readonly KeyChange[], prevKv: boolean): Buffer {
     let field = this.#fields.get(events);

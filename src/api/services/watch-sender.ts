@@ -45,8 +45,8 @@ export interface SentWatch extends EventStyle {
 }
 
 /**
- * The state of sending a revision whose events are so large that they are delivered in parts. The
- * stream sends nothing else in the meantime, because clients join fragments only if no other
+ * A transfer sends the events of one large revision, which the member delivers in several parts.
+ * The stream sends nothing else in the meantime, because clients join fragments only if no other
  * response is between them.
  */
 interface Transfer {

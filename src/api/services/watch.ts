@@ -97,8 +97,8 @@ export class WatchStream implements StreamListener {
   readonly sender: WatchSender;
   readonly #watches = new SeededMap<bigint, Subscription>();
   /**
-   * Watches that may not have received all events up to `#checkedRevision`. All other watches have
-   * received them.
+   * Watches that may not have received all events up to `#checkedRevision`. All other watches are
+   * known to have caught up to that revision.
    */
   readonly #unchecked = new Set<Subscription>();
   #checkedRevision = 0;
@@ -252,8 +252,8 @@ export class WatchStream implements StreamListener {
 
   /**
    * Answers a progress request, but only if all watches have received all events, as in etcd.
-   * Watches known to be caught up are not checked again, because otherwise a few kilobytes of
-   * progress requests could block the member for seconds if the stream has many watches.
+   * Watches that are known to be caught up are not checked again. Otherwise, on a stream with many
+   * watches, a few kilobytes of progress requests could block the member for seconds.
    */
   #reportProgress(): void {
     if (this.sender.isBusy || this.#activeCount === 0) return;

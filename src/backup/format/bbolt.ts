@@ -152,8 +152,9 @@ export class BboltFile {
   }
 
   /**
-   * Finds the root page of a bucket. It reads all bucket names, even after a match, so that a
-   * damaged name is detected and does not make another bucket look absent.
+   * Finds the root page of a bucket. The search continues after a match, so that the order of all
+   * bucket names is checked. Otherwise a bucket with a damaged name could go unnoticed and be
+   * treated as absent.
    */
   #findRoot(bucket: string, read: PageReader): Page | null {
     let found = null;

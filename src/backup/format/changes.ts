@@ -20,9 +20,10 @@ const DELETION = 0x74;
 /** The highest revision that `--bump-revision` may produce. */
 export const MAX_BUMPED_REVISION = 2 ** 52;
 /**
- * The highest revision that a backup may have. It is far above MAX_BUMPED_REVISION, so that later
- * backups of a bumped cluster can be restored, and it leaves room for new revisions below 2^53. The
- * same limit applies to the auth revision and to the version of a key.
+ * The highest revision that a backup may have. It is far above MAX_BUMPED_REVISION, so that backups
+ * remain restorable when a cluster keeps writing after `--bump-revision`. It is also far below
+ * 2^53, so that the restored cluster has room for new revisions. The same limit applies to the auth
+ * revision and to the version of a key.
  */
 export const MAX_REVISION = 1.5 * MAX_BUMPED_REVISION;
 

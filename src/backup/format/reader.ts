@@ -71,8 +71,7 @@ export const FIRST_ENTRY = { index: 1, term: 1 };
 
 /**
  * The size of one write during a restore. Much smaller writes would be slow, because each one is
- * synced. Much larger ones would delay heartbeats, because a member sends none while it builds a
- * batch.
+ * synced. Much larger ones would delay heartbeats, because building a batch blocks the event loop.
  */
 const BATCH_BYTES = 1024 * 1024;
 
@@ -152,8 +151,8 @@ export class EtcdBackup {
   #revisionRecords = 0;
   #hasRoot = false;
   /**
-   * The keys whose latest change so far refers to a lease that does not exist. Usually the lease
-   * was revoked, and a later change deletes the key.
+   * The keys that refer to a missing lease, according to the changes that have been read so far.
+   * Usually the lease was revoked, and a later change deletes the key.
    */
   readonly #orphans = new StringMap<Revision>();
 
@@ -352,8 +351,8 @@ export class EtcdBackup {
 
   /**
    * If a key still refers to a missing lease after all changes have been read, writes that key
-   * again without a lease. etcd also keeps such keys, and logs an error. A raftkv member would
-   * refuse to start if a key referred to a missing lease.
+   * again without a lease. Otherwise the restored member would refuse to start. etcd also keeps
+   * such keys, and logs an error.
    */
   *#withoutLease(): Iterable<KvWrite[]> {
     if (this.#orphans.size === 0) return;

@@ -27,10 +27,11 @@ import { type Census, EtcdBackup, inBatches } from './reader.js';
 
 /**
  * If a restore is due, replaces the keys, leases, users and alarms in the store with the contents
- * of the uploaded backup. An invalid backup replaces nothing. Call it before the state machine is
- * opened.
+ * of the uploaded backup. If the backup is invalid, nothing is replaced. Call this function before
+ * the state machine is opened.
  *
- * Only the final write removes the uploaded backup, so after a crash the next call can start over.
+ * The uploaded backup stays in the store until the final write, so after a crash the next call can
+ * start over.
  *
  * @returns fields for the log message, or null if nothing was replaced
  */

@@ -28,7 +28,8 @@ export interface Backup {
    */
   nextChunk(): Promise<Buffer | null>;
   /**
-   * Must always be called. While the backup is open, deleting data does not free their disk space.
+   * Must always be called, because an open backup prevents the disk space of deleted data from
+   * being freed.
    */
   close(): Promise<void>;
 }

@@ -19,8 +19,8 @@ export interface Listing {
   /** Whether the operator named a single file as the location, rather than a folder. */
   readonly isNamed: boolean;
   /**
-   * The error that explains why the location has no backup. An empty string if the location exists
-   * and just contains no backups.
+   * The error message if the location is missing or cannot be read. Otherwise it is an empty
+   * string, even if the location contains no backups.
    */
   readonly problem: string;
   /** Whether the location could not be read. */
@@ -40,8 +40,8 @@ export const NOTHING: Listing = {
  * Builds the offer that a member sends to the other members. `--restore-from` takes precedence,
  * unless it is an empty folder.
  *
- * Invariant: unless both locations are empty, the offer contains a backup or reports a problem. The
- * cluster may start without data only if both locations are empty.
+ * Invariant: an offer that has no backup and reports no problem means that both locations are
+ * empty. Only such an offer allows the cluster to start without data.
  */
 export function buildOffer(backupDir: Listing, restoreFrom: Listing = NOTHING): RestoreOffer {
   const isChosen = restoreFrom.locations.length > 0 || restoreFrom.problem !== '';

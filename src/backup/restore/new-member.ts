@@ -18,9 +18,9 @@ export interface ClusterMember {
 export interface RestoreOptions extends ClusterMember {
   /**
    * The number to add to the backup's revision. If this number is above 0, all history counts as
-   * compacted. A client that has seen revisions newer than the backup then gets an error, instead
-   * of different changes with the same revision numbers. See
-   * `raftkv snapshot restore --bump-revision`.
+   * compacted. This protects a client that has seen revisions newer than the backup: it gets an
+   * error, and never sees different changes under the same revision numbers. See `raftkv snapshot
+   * restore --bump-revision`.
    */
   readonly bumpRevision: number;
   /** See TimelineRecord. */

@@ -4,9 +4,9 @@ import { lastBackups, lastSegment, parseBackupName, scheduledAmong } from '../na
 import type { ClusterMember } from './new-member.js';
 
 /*
- * Members without data may see different backups, or none, so each member sends the others an
- * offer, which lists the backups that it could restore. The chosen backup is restored by just one
- * of the members that have it, and the others receive the data from that member
+ * When a cluster bootstraps, its members may have access to different backups, or to none. Each
+ * member therefore sends the others an offer: a list of the backups that it could restore. One
+ * member restores the chosen backup, and the others receive the data from that member
  * (docs/design/backups.md).
  */
 

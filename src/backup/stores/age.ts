@@ -41,9 +41,9 @@ export async function readBackupKeys(path: string) {
      */
     async *decrypt(chunks: AsyncIterable<Buffer>, location: string) {
       /**
-       * Collects the errors that do not mean that the backup is damaged: a missing key, or a
-       * failure to read `chunks`. The age library has no error classes, so the `catch` below could
-       * not otherwise tell these errors from the library's own.
+       * Records a missing key or a failure to read `chunks`. These errors must not be reported as
+       * damage to the backup. The age library has no error classes, so the `catch` below could not
+       * otherwise tell these errors from the library's own.
        */
       const failures: Error[] = [];
       const fail = (error: Error): never => {

@@ -114,11 +114,12 @@ async function requireTrueName(path: string, file: ListedFile, files: FileStore)
     );
   }
   // Both the file's name and its content list the timelines that this backup supersedes (`after`).
-  // If a timeline appears only in the name, and the store still has backups of that timeline,
-  // reject the file: if the name is wrong, a restore would skip those backups by mistake. This
-  // check can also reject a correct name, because `timelinesBefore` adds any timeline that ran at
-  // the same time as the backup's timeline. That does no harm, because an operator must then choose
-  // the backup to restore anyway.
+  // A wrong entry in the name would make a restore skip the backups of that timeline. So reject the
+  // file if the store has backups of a timeline that the name lists but the content does not.
+  //
+  // A correct name can fail this check too, because `timelinesBefore` adds timelines that ran
+  // concurrently with the backup's timeline. That is acceptable, because an operator has to choose
+  // between concurrent timelines anyway.
   const unproven = claimed.after.filter((id) => !found.after.includes(id));
   if (file.isNamed || unproven.length === 0) return;
   const stored = scheduledAmong((await files.list()) ?? []);

@@ -19,8 +19,8 @@ import { parseArgument, parsed, value } from '../flags.js';
 import { alignedLines, note, type Output, writeOut, writeResult } from '../output.js';
 
 /**
- * The path to which the user is told to copy a member's certificate folder, on that member's
- * machine. The printed settings refer to this path.
+ * The path of the certificate folder on a member's machine. The printed settings use this path, and
+ * tell the user to copy the folder there.
  */
 const INSTALLED_FOLDER = '/etc/raftkv/tls';
 const CLIENT_PORT = 2379;
@@ -88,8 +88,8 @@ function shellWord(text: string): string {
 }
 
 /**
- * Formats the instructions for using a certificate. They are a configuration file for a member's
- * certificate, and shell commands for the certificate of a client or of the Helm chart.
+ * Formats the instructions for using a certificate. For a member, the result is a configuration
+ * file. For a client or the Helm chart, it is a list of shell commands.
  */
 function formatSettings(own: Issued, all: readonly Issued[]): string {
   const { name, folder } = own;

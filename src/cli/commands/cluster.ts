@@ -365,7 +365,7 @@ function alarmLines(alarms: readonly AlarmMember[]): string[] {
 
 /**
  * Lists all alarms. The raftkv-specific alarm types are requested separately, because the server
- * omits them when it is asked for all alarms.
+ * omits them if the request names no type.
  */
 async function listAlarms(client: Client): Promise<AlarmResponse> {
   const list = (alarm: AlarmType) => client.call(MaintenanceService.Alarm, { alarm });

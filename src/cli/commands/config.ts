@@ -27,8 +27,8 @@ const check = defineCommand({
     const { identityAtStart } = await import('../../server/data-directory.js');
     const { config, warnings: optionWarnings } = await readConfig(call);
     await checkKeyFiles(config).catch((thrown: unknown) => {
-      // Other commands report a bad TLS file as a wrong argument. This command reports it as a
-      // failed check.
+      // Report a bad TLS file as a failed check (exit code 1), not as a bad argument (exit code
+      // 128) as other commands do.
       throw thrown instanceof TlsFileError ? commandError(thrown.message) : thrown;
     });
     const ids = await identityAtStart(config);

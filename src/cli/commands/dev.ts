@@ -64,7 +64,7 @@ export function serverArguments(
   ];
 }
 
-/** Fails unless the directory and the ports are free. @throws Failure */
+/** Checks that the ports are free, and prepares the data directory. @throws Failure */
 async function prepare(
   directory: string,
   layouts: readonly Layout[],
@@ -239,7 +239,7 @@ export const dev = defineCommand({
       await untilReady(children, interrupted);
       for (const child of children) {
         child.server.once('close', () => {
-          if (child.server.killed) return; // by this command, below
+          if (child.server.killed) return; // the `finally` block below has stopped it
           const restart = `${raftkv} ${serverArguments(child, layouts).join(' ')}`;
           note(`${child.name} has ended (${describeExit(child)}); restart it with: ${restart}`);
         });

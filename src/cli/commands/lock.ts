@@ -17,9 +17,9 @@ import { interruption, startProgram, waitForExit } from '../processes.js';
 import { keyLines } from './keys.js';
 
 /**
- * The time that the user's command is given to exit, as a fraction of the TTL. It is less than a
- * tenth, because the command is told to stop when a tenth of the TTL remains, and must be gone
- * before the TTL runs out.
+ * The time that the user's command is given to exit, as a fraction of the TTL. The command receives
+ * SIGTERM when a tenth of the TTL remains. This value must be below 0.1, so that the command has
+ * exited before the lease expires.
  */
 const GRACE_PART = 0.08;
 
@@ -151,8 +151,8 @@ export const holder = defineCommand({
 });
 
 /**
- * Replaces control characters. The holder of a lock chooses its own host name, and must not be able
- * to send escape sequences to our terminal with it.
+ * Replaces control characters, so that the holder of a lock cannot send escape sequences to the
+ * user's terminal in the host name that it reports.
  */
 function printable(text: string): string {
   return text.replace(/\p{Cc}/gu, '?');

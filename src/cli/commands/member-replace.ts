@@ -24,9 +24,9 @@ export interface Replacement {
 
 /**
  * Plans the remaining steps from the current state of the cluster, so that an interrupted
- * replacement can continue. The failed member is removed first because it counts towards the quorum
- * that all other steps need. In the result, `joined` is the new member, if it has already been
- * added.
+ * replacement can continue. The failed member is removed first, because it increases the quorum for
+ * all other steps as long as it is a voter. In the result, `joined` is the new member, if it has
+ * already been added.
  * @throws Failure when the replacement is unsafe, or the arguments do not match the cluster
  */
 export function planReplacement(
@@ -48,8 +48,8 @@ export function planReplacement(
         `create a new cluster with \`raftkv snapshot restore\``,
     );
   }
-  // Either the failed member has already been removed, or the ID is wrong. A wrong ID is likely if
-  // another member is down.
+  // If no member has the given ID, either an earlier run has removed the failed member, or the ID
+  // is wrong. A wrong ID is likely if another member is down.
   if (failed === undefined && !joined?.isLearner && stopped.length > 0) {
     reject(
       `no member has the ID ${formatId(failedId)}, but ` +

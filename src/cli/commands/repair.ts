@@ -85,7 +85,7 @@ function describeConsequences(plan: RepairResponse): string {
   ];
   if (outdated.length > 0) {
     lines.push(
-      '  The following members run release 0.2.0, which does not do this, ' +
+      '  The following members run release 0.2.0, which ignores the repair, ' +
         `so they can cause a split brain: ${outdated.join(', ')}.`,
       '  Stop these members, and upgrade them before you start them again.',
     );

@@ -134,7 +134,7 @@ async function describeConsequences(
     `${backup.location} has ${counted(backup.keys, 'key')} and ` +
       `${counted(backup.users, 'user')}, at revision ${backup.revision}.`,
     '',
-    '- The backup replaces all keys, leases, users and roles. Changes made after it are lost.',
+    '- The backup replaces all keys, leases, users and roles. All newer changes are lost.',
     `- The current state is first saved at ${saveTo}.`,
     '- Writes are refused until the restore ends.',
     '- All client leases and locks end. A lock can be granted again while its previous owner',

@@ -158,8 +158,8 @@ export async function saveToFile(
 }
 
 /**
- * Writes a snapshot to stdout. What has been written cannot be taken back after an error, so only
- * the exit code shows whether the snapshot is complete.
+ * Writes a snapshot to stdout. After an error, part of the snapshot may already have been written,
+ * so the user must check the exit code.
  */
 async function saveToStdout(globals: Globals): Promise<void> {
   if (isatty(STDOUT)) throw badArguments('a snapshot is binary; redirect it to a file or pipe');

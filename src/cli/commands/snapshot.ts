@@ -102,9 +102,10 @@ const restore = defineCommand({
     'Replaces the data of the running cluster with a snapshot. The snapshot can be from raftkv ' +
     'or etcd, in a file or at s3://BUCKET/KEY. Given a folder or s3://BUCKET/PREFIX/, the ' +
     'command uses the newest backup. It shows what will be lost, asks for confirmation, and ' +
-    'saves the current state first. With --data-dir or any flag listed after it, the command ' +
-    'creates a data directory instead, as etcdutl does. In that case, run it for each member of ' +
-    'the new cluster, with the same file and --initial-cluster.',
+    'saves the current state first. If you give --data-dir, --wal-dir, --name, --bump-revision, ' +
+    '--mark-compacted or any --initial-* flag, the command creates a data directory instead, as ' +
+    'etcdutl does. In that case, run the command for each member of the new cluster, with the ' +
+    'same file and --initial-cluster.',
   unreachableAdvice:
     'set --endpoints to the running cluster. ' +
     'If no cluster is running, use `raftkv server --restore-from`, ' +

@@ -146,9 +146,9 @@ export const selfManagement = {
   lostCluster: {
     kind: list,
     help:
-      'IDs of clusters that are permanently lost. Replicas that have seen one of them may then ' +
-      'bootstrap a new cluster. You need to set this option on only one replica, and you can ' +
-      'safely leave it set.',
+      'IDs of clusters that are permanently lost. A replica that has seen a cluster refuses to ' +
+      'bootstrap a new one until the old cluster is listed here. You need to set this option on ' +
+      'only one replica, and you can safely leave it set.',
   },
   leaveOnStop: {
     kind: boolean,

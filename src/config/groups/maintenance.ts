@@ -44,7 +44,7 @@ export const maintenance = {
   initialCorruptCheck: {
     kind: boolean,
     help:
-      'Compare the data of this member with that of the other members before serving clients. ' +
+      'Before serving clients, check that this member has the same data as the other members. ' +
       'The member does not start if the data differs.',
   },
   corruptCheckTimeMs: {

@@ -14,8 +14,9 @@ export const security = {
     kind: file,
     help:
       'Path to a folder with tls.crt, tls.key and ca.crt, as created by `raftkv certs`. Enables ' +
-      'TLS on the client and peer ports. Members then need a certificate, and so do clients ' +
-      'unless --client-cert-auth is false. The other TLS options take precedence over this one.',
+      'TLS on the client and peer ports. Members and clients then need a certificate. To accept ' +
+      'clients without one, set --client-cert-auth=false. The other TLS options override ' +
+      '--tls-dir.',
   },
   certFile: {
     kind: file,

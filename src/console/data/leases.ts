@@ -91,9 +91,10 @@ const MAX_NEW = 500;
 
 /**
  * Finds locks and elections by their keys: each participant has the key `<name>/<id of its lease>`.
- * The clients of etcd and of raftkv both use this form. Each lease must be read with a separate
- * request. To limit the number of requests, only the leases of participants are read again in every
- * call. The other leases are read in rotation.
+ * The clients of etcd and of raftkv both use this form.
+ *
+ * Each lease must be read with a separate request. To limit the number of requests, a call rereads
+ * all leases of participants, but at most MAX_REREAD of the other leases, in rotation.
  *
  * @param leases the leases that earlier calls have read, ordered from least to most recently read.
  *   This call updates the map
@@ -177,9 +178,8 @@ async function readParticipant(one: LeasedKey, signal: AbortSignal): Promise<Par
   const { entry } = await readKey(one.key, signal);
   if (!entry) return null;
   const label = labelKey === undefined ? null : (await readKey(labelKey, signal)).entry;
-  // The value of a lock's key is either empty or a marker that starts with `@raftkv/`. (The markers
-  // tell the plain lock `x/read` from the read-write lock `x`, whose keys have the same form.) A
-  // key with any other value belongs to an election.
+  // The value of a lock's key is either empty or a marker that starts with `@raftkv/`. A key with
+  // any other value belongs to an election.
   const isLock = entry.value === '' || entry.value.startsWith('@raftkv/');
   const queueKind = isLock ? 'lock' : 'election';
   const kind = isQueued(one) ? queueKind : 'once';

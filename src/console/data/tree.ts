@@ -91,7 +91,7 @@ export class KeyTree {
     return Math.min(at, rows.length - 1);
   }
 
-  /** Forgets everything, for example because changes were missed. */
+  /** Discards all loaded keys, for example because changes were missed. */
   reload(): void {
     this.root = new Folder(this.root.prefix, null);
     this.revision = 0;

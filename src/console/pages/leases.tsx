@@ -26,7 +26,7 @@ export function LeasesPage() {
     <div class="page full">
       <h1>Leases</h1>
       <p class="muted">
-        The keys of a lease are deleted unless a client renews it in time. The cluster has{' '}
+        If no client renews a lease, it expires and its keys are deleted. The cluster has{' '}
         {count(ids.length, 'lease')}.
       </p>
       <Failure failure={failure} />

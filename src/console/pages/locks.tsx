@@ -36,7 +36,7 @@ export function LocksPage() {
       ))}
       <h2>Services</h2>
       <p class="muted">
-        Keys that are deleted when their owner stops renewing their lease.
+        Each of these keys is deleted when its client stops renewing the lease.
         {registrations.length === 0 && ' There are none.'}
       </p>
       <ul class="plain">

@@ -166,7 +166,7 @@ function MemberCard(member: Member) {
               }
               onSubmit={() => call('maintenance/transfer-leadership', { targetID: id })}
             >
-              <p>Writes pause briefly while the members elect it.</p>
+              <p>Writes pause briefly during the leadership transfer.</p>
             </DialogButton>
           )}
           <DialogButton

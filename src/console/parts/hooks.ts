@@ -9,9 +9,10 @@ const RETRY_MS = 2_000;
 
 /**
  * Returns the latest value that `follow` has yielded. If `follow` has failed since then, the result
- * also contains the error message. `follow` starts again when one of `inputs` changes, and after a
- * failure. It is suspended while the page is hidden, because a browser opens only six connections
- * to a member across all tabs.
+ * also contains the error message.
+ *
+ * `follow` starts again when one of `inputs` changes, and after a failure. It is suspended while
+ * the page is hidden, because a browser opens only six connections to a member across all tabs.
  */
 export function useFollowed<Value>(
   follow: (signal: AbortSignal) => AsyncIterable<Value>,
@@ -41,8 +42,8 @@ export function useFollowed<Value>(
 }
 
 /**
- * Polling can be costly, so the pause after each poll lasts at least as long as that poll took,
- * multiplied by this factor.
+ * The minimum pause after a poll, as a multiple of the time that the poll took. It limits the load
+ * that expensive polls put on the member.
  */
 const IDLE_FACTOR = 4;
 

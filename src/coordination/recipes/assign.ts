@@ -42,8 +42,8 @@ import { callBack, type Claim, createClaim, Participant, supervise, WorkControl 
 const MAX_ITEMS = 20_000;
 const MAX_ITEM_LENGTH = 1_000;
 /**
- * The delay before a round of rebalancing. It lets one round handle several changes, which matters
- * because each round reads all items.
+ * The delay before a round of rebalancing. Each round reads all items, so it is cheaper to collect
+ * several changes and handle them in one round.
  */
 const ROUND_DELAY_MS = 20;
 /**
@@ -461,10 +461,10 @@ class ItemOwner {
   }
 
   /**
-   * Runs the work of an item. Resolves only after the item's `stop` signal has fired, so the
-   * replica keeps the item even if the work returns earlier.
-   * @param earlier resolves when this process has finished the work on the same item that it began
-   *   under an earlier lease
+   * Runs the work of an item. If the work returns, the replica keeps the item. This method
+   * therefore does not resolve until the item's `stop` signal has fired.
+   * @param earlier the work on the same item that began under an earlier lease, if that work is
+   *   still running. The new work starts after this promise has resolved
    */
   async #work(owned: OwnedItem, earlier: Promise<void> | undefined): Promise<void> {
     const { runner, lease } = this;

@@ -144,8 +144,8 @@ export type Step = {
   | { readonly kind: 'begin'; readonly tick: number }
   /**
    * Records `ticks` as failed, so that they are not attempted again. `what` is the phrase that
-   * names these ticks in the error message. After a restore, the optional field `tick` is not set,
-   * and the step then also removes the records of all ticks that have begun.
+   * names these ticks in the error message. If the step has no `tick`, it also removes the records
+   * of all ticks that have begun. `restoreStep` returns such a step.
    */
   | {
       readonly kind: 'giveUp';

@@ -66,8 +66,8 @@ const LATE_WARNING_INTERVAL_MS = 60_000;
 /**
  * If `close()` interrupts an attempt, the tick is handed over to another replica, and the attempt
  * does not count toward `maxAttempts`. This constant limits the number of such handovers per tick.
- * The limit is needed because an application may call `close()` from its crash handler. Work that
- * always crashes the process would then be retried forever.
+ * The limit is needed because an application may call `close()` from its crash handler. Without the
+ * limit, work that always crashes the process would be retried forever.
  */
 const MAX_FREE_HANDOVERS = 10;
 
@@ -79,8 +79,8 @@ export interface JobRun extends Claim {
   /** The scheduled time. It can be far in the past. */
   readonly tick: Date;
   /**
-   * The number of this attempt, starting at 1. An attempt that is interrupted by `close()` is not
-   * counted. This exception applies at most 10 times per tick.
+   * The number of this attempt, starting at 1. For each tick, the first 10 attempts that `close()`
+   * interrupts are not counted.
    */
   readonly attempt: number;
 }
@@ -160,9 +160,9 @@ export class JobRunner extends Participant {
       try {
         for (;;) await this.#round(operation, lease);
       } catch (thrown) {
-        // Withdraw the clock reading only if the schedule is faulty. Keep it if the cluster refuses
-        // requests, because that affects all hosts. If they all withdrew their readings, the first
-        // host to recover would see no other readings and would trust its own clock.
+        // If the schedule is faulty, withdraw the clock reading. If the cluster refuses requests,
+        // keep the reading, because all hosts get the same error. If every host withdrew its
+        // reading, the first to recover would see no other readings and would trust its own clock.
         if (hasCode(thrown, 'COORDINATION_BAD_ARGUMENT')) await withdrawClock(operation);
         throw thrown;
       }
@@ -436,8 +436,9 @@ class Attempt {
   /** Resolves when the work has ended or was abandoned. */
   readonly ended: Promise<Error | null>;
   /**
-   * Resolves when the cluster has stored the result of the attempt. If the attempt failed, the
-   * result is written only once, so this promise also resolves if the cluster refuses that write.
+   * Resolves when the cluster has stored the result of the attempt. The promise also resolves if
+   * the attempt has failed and the cluster refuses to record the failure, because that write is not
+   * retried.
    */
   readonly recorded: Promise<void>;
   readonly #runKey: string;

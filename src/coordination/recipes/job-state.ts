@@ -26,9 +26,9 @@ import { RESERVED, RUN_KEYS } from './own-keys.js';
  */
 
 /**
- * The cluster must have been restored if its revision has grown faster than this number of writes
- * per millisecond can explain. A busy cluster reaches only about 25 writes per millisecond, whereas
- * a restore raises the revision as if there had been 100.
+ * If the revision has grown by more than this amount per millisecond, the cluster must have been
+ * restored. A busy cluster reaches only about 25 writes per millisecond, whereas a restore raises
+ * the revision by 100 for each millisecond that has passed.
  */
 const MAX_WRITES_PER_MS = 50;
 const CLOCK_TOLERANCE_MS = 2_000;

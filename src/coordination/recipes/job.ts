@@ -102,9 +102,8 @@ export class Job implements AsyncDisposable {
         throw badArgument(`job ${name} has not reached tick ${formatTime(time)} yet`);
       }
       const isKnown = ticks.has(time) || (await readFailed(operation, keys)).has(time);
-      // Check the time against the schedule only if the cluster has no record of this tick. If the
-      // schedule is a function that just adds an interval to the time it is given, even a real tick
-      // would fail the check.
+      // Skip the check against the schedule if the cluster has a record of this tick. The check can
+      // reject a real tick if the schedule simply adds an interval to its argument.
       if (!isKnown && tickAfter(policy.schedule, time - 1) !== time) {
         throw badArgument(
           `${formatTime(time)} is not on the schedule of job ${name}: ` +

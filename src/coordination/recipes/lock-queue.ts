@@ -16,8 +16,8 @@ import { ifCreatedAt, isCreatedAt, type KeySelector, prefixRange } from '../valu
 export interface QueueStore {
   /**
    * Whether the store is known to be up to date, so that a serializable (local) read is enough to
-   * show who owns a lock. That is not always so: followers, new leaders and leaders that were
-   * paused can lag so far behind that they still have the key of a client whose lease has expired.
+   * show who owns a lock. A follower, a new leader or a leader that was paused may not be up to
+   * date: it can still have the key of a client whose lease has expired.
    */
   readonly isUpToDate: boolean;
   txn(txn: Txn): Promise<TxnResponse>;
@@ -64,7 +64,7 @@ export interface QueuedKey {
   readonly key: Buffer;
   readonly createRevision: number;
   /**
-   * The key that was directly ahead in the queue when `enqueue` created this one. It is undefined
+   * The predecessor of `key` in the queue at the time when `enqueue` created `key`. It is undefined
    * if there was no such key, or if `enqueue` did not read it.
    */
   readonly previous?: KeyValue | undefined;
@@ -103,8 +103,8 @@ export async function enqueue(
   // new one matters. Read that key here, so that `waitForOwnership` needs one request less.
   const readsPrevious = rule.permits === 1 && !store.blockers;
   const oldest = readKeys(rule, { sortOrder: 'ASCEND', limit: rule.permits });
-  // The two newest keys are the key just created and its predecessor. This is only certain if the
-  // transaction reads them before it runs the operations in `also`.
+  // The two newest keys are the key just created and its predecessor. Read them before the
+  // operations in `also`, which could create more keys with the same prefix.
   const neighbours = readsPrevious ? readKeys(rule, { sortOrder: 'DESCEND', limit: 2 }) : oldest;
   const { header, succeeded, responses } = await store.txn({
     compare: [isCreatedAt(key, 0)],

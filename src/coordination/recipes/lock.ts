@@ -29,8 +29,9 @@ import { supervise } from './work.js';
 /*
  * Locks, semaphores and read-write locks. Locks use the same keys as etcd's Lock service, etcdctl
  * and Go's `concurrency` package, and read-write locks use the same keys as the recipe of etcd's Go
- * client. So a lock can be shared with those implementations. One difference is that they wait for
- * every older key below `<name>/`, whereas this one waits only for keys of the same lock.
+ * client. So a lock can be shared with those implementations. One difference is that etcd's
+ * implementations wait for every older key below `<name>/`, whereas the coordinator ignores keys
+ * that do not belong to the lock.
  */
 
 /** The options of {@link Coordinator.tryLock}. `signal` has no effect once the lock is acquired. */
@@ -403,9 +404,9 @@ function queueStore(operation: Operation, { blockers, permits }: Wanted): QueueS
       if (found.length < permits) {
         return (await ownAmong(client, blockers, found, operation.request)).reverse();
       }
-      // If the lock has one permit, the client only needs to know which key of the lock is directly
-      // ahead of its own. If it has several permits, all older keys must be read, because the
-      // deletion of any of them can free a permit.
+      // If the lock has one permit, it is enough to know the key directly ahead of the client's
+      // key. If the lock has several permits, all older keys must be read, because the deletion of
+      // any of them can free a permit.
       if (permits === 1 && found.every((kv) => isOwn(blockers, kv))) return found;
       // This scan may see a later revision than the one at which `found` was read. That is safe,
       // because older keys can disappear in the meantime, but none can be added.

@@ -251,8 +251,8 @@ async function renewOrGrant(operation: Operation, { id, ttlSeconds }: RecordLeas
 
 /**
  * While the work runs, keeps a lease ready for the record that will mark it as done. When the
- * sharing period of that lease ends, this function switches to the current shared lease, because
- * renewing the old one would also extend the life of other records.
+ * sharing period of that lease ends, this function switches to the current shared lease. Renewing
+ * the old lease would keep the records that are already attached to it for too long.
  */
 async function keepRecordLease(context: Context, claimed: Claimed, keepMs: number): Promise<void> {
   const { clock } = context;

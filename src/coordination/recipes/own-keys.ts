@@ -138,9 +138,9 @@ export function candidateKeys(name: string): OwnKeys {
 }
 
 /**
- * Reads the recipe's oldest keys, up to `limit` of them. The result may be incomplete, but it is
- * empty only if the recipe has no keys. One request is enough, unless the oldest keys with the
- * prefix do not belong to the recipe.
+ * Reads the recipe's oldest keys, up to `limit` of them. The result may omit some keys, but it
+ * contains at least one if the recipe has any. This normally takes one request. If that request
+ * finds only unrelated keys, the function scans the whole prefix.
  */
 export async function readOldest(
   client: Client,

@@ -76,8 +76,8 @@ export class Registration<in T = string> implements AsyncDisposable {
   readonly #ownLeases = new Set<bigint>();
   /**
    * The revision of this registration's latest write. If the key has not been modified since then,
-   * it still belongs to this registration, even if its lease is not in `#ownLeases`. That can
-   * happen because a restore changes lease IDs.
+   * it still belongs to this registration, even if its lease is not in `#ownLeases`. The lease can
+   * be missing from that set because a restore changes lease IDs.
    */
   #revision: number;
 

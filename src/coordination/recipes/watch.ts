@@ -70,7 +70,7 @@ export interface DeleteEvent<T> {
   readonly key: string;
   /** The revision of the deletion. */
   readonly revision: number;
-  /** The deleted entry. Set only with the option `withPrevious`. */
+  /** The deleted entry. A watch sets it only with the option `withPrevious`. */
   readonly previous?: Entry<T>;
 }
 
@@ -86,7 +86,7 @@ export interface SyncEvent {
   readonly type: 'synced' | 'resync';
   /**
    * For `synced`, the revision that the watch has reached. For `resync`, the oldest revision that
-   * the cluster still has.
+   * the cluster still has, or 0 if the compaction interrupted the reading of a snapshot.
    */
   readonly revision: number;
 }

@@ -30,8 +30,8 @@ export interface Claim {
    */
   readonly signal: AbortSignal;
   /**
-   * Throws if the claim may have been lost, so that another client could be running the work. See
-   * {@link Lease.throwIfLost}.
+   * Throws if the claim may have been lost, in which case another client could be running the work.
+   * See {@link Lease.throwIfLost}.
    */
   throwIfLost(): void;
 }
@@ -98,8 +98,8 @@ export function isAbort(thrown: unknown, { aborted, reason }: AbortSignal): bool
 /**
  * Runs the application's work, and logs a warning if the work is still running SLOW_STOP_MS after
  * the `stop` signal has fired. If the work is still running SLOW_STOP_MS after the `lost` signal
- * has fired, this function abandons the work and rejects with that signal's reason. When abandoned
- * work finally ends, its end is only logged.
+ * has fired, this function abandons the work and rejects with that signal's reason. If abandoned
+ * work ends later, this function logs a warning and discards the result.
  *
  * @param subject the fields that identify the work in log messages
  */
@@ -235,7 +235,7 @@ export abstract class Participant {
   }
 }
 
-/** Calls an application's listener. If it throws, the error is only logged. */
+/** Calls an application's listener. If it throws, the error is logged and not rethrown. */
 export function callBack({ logger }: Context, subject: object, listener: () => unknown): void {
   const call = async (): Promise<unknown> => await listener();
   call().catch((thrown: unknown) =>

@@ -175,9 +175,10 @@ async function removeFiles(config: ServerConfig, logger: Logger): Promise<void> 
 }
 
 /**
- * Warns if the replica starts without data although other temporary data directories exist. The
- * replica's data may be in one of them, because the path of its directory changes if its options
- * change, or if another user creates a folder with the default name.
+ * Warns if the replica starts without data although other temporary data directories exist. One of
+ * them may hold the replica's data, because the path of a temporary directory can change. It
+ * changes with the replica's name and peer URLs, and when another user has taken the default name
+ * of the parent folder.
  */
 async function warnOfUnusedFiles({ dataDir }: ServerConfig, logger: Logger): Promise<void> {
   if (await hasData(dataDir).catch(() => true)) return;

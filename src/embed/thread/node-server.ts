@@ -101,8 +101,8 @@ export class NodeServer {
   }
 
   /**
-   * Finds out whether another node will start the member again after it stops. Nodes that are
-   * closing will not do so, so this method first waits for them to disconnect.
+   * Finds out whether another node will start the member again after it stops. This method first
+   * waits for closing nodes to disconnect, because they will not restart the member.
    * @returns true if a node that can run the member is still connected
    */
   async hasSuccessor(): Promise<boolean> {

@@ -60,9 +60,9 @@ interface SessionParts {
  * The member's end of the connection to one node. A session passes calls to the same handlers as a
  * network connection does, and its memory is charged to the same budget.
  *
- * If a node stops reading, the output that is queued for it is not charged. That output cannot grow
- * without limit, because streams and reads pause, only the member's latest state is kept, and such
- * a node starts no new calls.
+ * If a node stops reading, the output that is queued for it is not charged. That output is bounded
+ * for three reasons: the node's streams and reads are paused, each unsent state replaces the
+ * previous one, and a node that does not read starts no new calls.
  */
 export class NodeSession {
   /** The phase becomes `closing` or `drained` when the node sends the frame of that name. */
@@ -182,8 +182,8 @@ export class NodeSession {
 
   /**
    * Returns how long a call has waited since the node sent it. The node's clock and the member's
-   * clock start at different times. Their offset is estimated as the smallest difference between a
-   * call's `sentAt` and its arrival time that has been seen so far.
+   * clock start at different times. To estimate the offset, this method subtracts each call's
+   * `sentAt` from its arrival time, and keeps the smallest result.
    */
   #measureWait(sentAt: number): number {
     const differenceMs = performance.now() - sentAt;
@@ -216,9 +216,9 @@ export class NodeSession {
       hasRoom: (bytes) => {
         if (call.budget.hasRoom(bytes)) return true;
         // If the node already has too much unread output, wait until it has caught up and the
-        // budget has room. Otherwise wait only for the budget, even if the node falls behind later.
-        // Waiting for the node in that case could block other clients that are behind this stream
-        // in the budget's queue.
+        // budget has room. If the node is keeping up now, wait for the budget alone, even if the
+        // node falls behind during the wait. A slow node could otherwise block the clients that are
+        // behind this stream in the budget's queue.
         const needsNode = memory.isSlow(this.frames.queuedBytes);
         const isOver = (): boolean =>
           call.budget.isCancelled || (needsNode ? call.budget : memory).hasRoom(bytes);

@@ -16,8 +16,8 @@ export const ROOT = 'root';
 export const FIRST_AUTH_REVISION = 1;
 
 /**
- * Is notified when a command changes users or roles. Its methods must not throw, and must not
- * change the store.
+ * A listener that is notified when a command changes users or roles. Its methods must not throw,
+ * and must not change the store.
  */
 export interface AuthListener {
   /** Called when a log entry has created a simple token for the user. */

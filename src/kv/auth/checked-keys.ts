@@ -3,8 +3,8 @@ import type { KeyString } from '../key.js';
 
 /**
  * Caches, for each user, how many keys of one lease have passed the permission check. The check
- * runs whenever the lease is renewed or a put refers to it. Without the cache, it takes 8 ms for
- * 100,000 keys.
+ * runs whenever the lease is renewed or a put refers to it. Without the cache, each check takes
+ * 8 ms for 100,000 keys.
  *
  * The result is always the same as if every key were checked, so all members agree on it.
  */

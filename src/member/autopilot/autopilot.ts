@@ -136,8 +136,8 @@ export class Autopilot {
   #observe(): ObservedMember[] {
     const { memberId, clock, consensus, electionTimeoutMs, members } = this.context;
     const now = clock.now();
-    // Start watching again in a new term, or after a long gap. A gap means that this process may
-    // have been suspended, which would make the other members appear silent.
+    // Start watching again in a new term, or if the last observation was long ago. In the second
+    // case this process may have been suspended, which would make the other members appear silent.
     if (this.#term !== consensus.term || now - this.#watchedAt > 2 * electionTimeoutMs) {
       this.#term = consensus.term;
       this.#watchingSince = now;

@@ -65,9 +65,10 @@ export class SelfManagement {
   /**
    * Transfers the leadership and, in a self-managed cluster, also gives up this member's vote. Call
    * this before `Member.stop`. The member keeps serving during and after the hand-over. With
-   * `leavesOnStop`, the leader removes the member once the member has stopped. The promise never
-   * rejects, and the hand-over is abandoned after MAX_HAND_OVER_MS. If this method is called again,
-   * it returns the promise of the first call.
+   * `leavesOnStop`, the leader removes the member once the member has stopped.
+   *
+   * The promise never rejects, and the hand-over is abandoned after MAX_HAND_OVER_MS. If this
+   * method is called again, it returns the promise of the first call.
    *
    * @param staysMember whether another process is expected to restart this member from its data
    *   directory. If so, a member with `leavesOnStop` still gives up its vote, but the leader keeps
@@ -94,8 +95,8 @@ export class SelfManagement {
     const { selfManagement } = this.context;
     if (selfManagement === undefined) return undefined;
     // With `staysMember`, a temporary member announces itself as persistent so that it is not
-    // removed. It does so only after it has become a learner, because the process that is expected
-    // to restart it may exit too. The cluster would then have a voter that never returns.
+    // removed. It waits until it is a learner before doing so. Otherwise the cluster would be left
+    // with a voter that never returns if the process that should restart the member exits too.
     const isKept = this.#staysMember && this.#own?.isLearner === true;
     return { isTemporary: selfManagement.leavesOnStop && !isKept, isStopping: this.#isStopping };
   }
@@ -134,9 +135,8 @@ export class SelfManagement {
 
   /**
    * Waits until the autopilot has taken this member's vote away. A voter that stops too early can
-   * cost the cluster its majority, perhaps permanently. So the member keeps waiting even while
-   * there is no leader, unless a majority is impossible because too many voters are no longer
-   * running.
+   * cost the cluster its majority, perhaps permanently. The member therefore keeps waiting even
+   * while there is no leader. It gives up early if too few voters are running to form a majority.
    */
   async #waitForAutopilot({ leavesOnStop }: SelfManagementOptions): Promise<void> {
     const { clock, consensus, electionTimeoutMs, logger } = this.context;

@@ -5,10 +5,12 @@ import type { VoterSettings } from './wanted-voters.js';
  * How many voters a self-managed cluster should have, and whether its zones are known.
  *
  * The cluster stores its wanted number of voters only after all initial members have started and
- * published their options. Until then this member's `--voters` applies, unless the current number
- * of voters suggests that the other members use a different value. The current number is only a
- * rough indication of their value: it is off by one while a 0.3.0 leader is replacing a voter, and
- * it is too low after replicas have left.
+ * published their options. Until then this function uses this member's `--voters`.
+ *
+ * There is one exception. If the cluster has at least three voters, and their number differs from
+ * `--voters` by more than one, the other members probably use a different value. The current number
+ * of voters is then kept. Both conditions are needed because that number is off by one while a
+ * 0.3.0 leader is replacing a voter, and is too low after replicas have left.
  */
 export function currentVoterSettings({
   kv,

@@ -150,8 +150,8 @@ export function removalReason(
 ): string | null {
   const { isLearner, management, silentFor, stalledFor } = member;
   if (!isLearner || !management) return null;
-  // A learner that makes no progress but still replies is removed only after the longest delay,
-  // even if it is temporary, because it may be installing a large snapshot.
+  // A learner that makes no progress but still replies may be installing a large snapshot. It is
+  // therefore kept for REMOVE_PERSISTENT_AFTER, even if it is temporary.
   const isOverdue = management.isTemporary && silentFor >= REMOVE_TEMPORARY_AFTER;
   if (isOverdue || stalledFor >= REMOVE_PERSISTENT_AFTER) {
     return 'it has made no progress for a long time';

@@ -31,8 +31,10 @@ type Store = Pick<
  *
  * A member whose data directory was emptied, or restored from an older copy, has forgotten votes
  * and entries that it has acknowledged. If a directory is copied while it is in use, the same
- * member can vote twice. Invariant: such a member takes no part in consensus with a peer that knows
- * a later incarnation of that member.
+ * member can vote twice.
+ *
+ * Invariant: such a member takes no part in consensus with a peer that knows a later incarnation of
+ * that member.
  *
  * To ensure this, each incarnation of a member has a number and a random id, which the member
  * publishes to the cluster (runPublisher). When two members connect, each sends its own incarnation
@@ -40,10 +42,11 @@ type Store = Pick<
  * incarnation of itself stops. A peer can be wrong, so the member marks its data directory as
  * permanently refused only if its own log shows the later incarnation.
  *
- * The member records its incarnation number in the data directory just before publishing it. So the
- * next incarnation that starts from this directory has a higher number than the cluster knows, and
- * is accepted. A start that does not get as far as publishing records nothing. So however often an
- * old directory is restarted, its number never catches up with the published number.
+ * The member records its incarnation number in the data directory just before publishing it. The
+ * next incarnation that starts from this directory therefore has a higher number than the cluster
+ * knows, and is accepted. A member with an old directory is stopped before it publishes, and
+ * records nothing. However often it restarts, its number never catches up with the published
+ * number.
  */
 export class MemberIdentity implements ClusterIdentity {
   readonly clusterId: bigint;
@@ -111,8 +114,8 @@ export class MemberIdentity implements ClusterIdentity {
 
   /**
    * Connects to the peers, so that both sides compare their incarnations. The member takes part in
-   * consensus only when every peer has answered or has proved unreachable. The calls time out
-   * before the member could start its first election, so they do not delay that election.
+   * consensus only when every peer has answered or has proved unreachable. This wait does not delay
+   * the member's first election, because the calls time out before that election is due.
    */
   connectToPeers(
     peerClient: PeerClient,
@@ -134,10 +137,10 @@ export class MemberIdentity implements ClusterIdentity {
   /**
    * The latest incarnation of `peer` that this member knows of.
    *
-   * Unapplied entries count too. After a crash, the entries that were not flushed are applied again
-   * only once there is a leader. But their incarnations are needed before that, to decide who may
-   * take part in the election. Even uncommitted entries are safe to use, because a member records
-   * an incarnation in its data directory before it publishes it.
+   * Unapplied entries count too, because their incarnations decide who may take part in an
+   * election. After a crash, the entries that were not flushed stay unapplied until a leader has
+   * been elected. Even uncommitted entries are safe to use, because a member records an incarnation
+   * in its data directory before it publishes it.
    */
   latestIncarnation(peer: bigint): Incarnation | undefined {
     const { consensus, lastApplied } = this.context;
@@ -245,9 +248,9 @@ export class MemberIdentity implements ClusterIdentity {
 
   /**
    * Called when the cluster may know of another incarnation of this member. If that incarnation
-   * supersedes this one, the member stops and marks its data directory as refused. Without the
-   * mark, a later start from this directory could get a higher number than the superseding
-   * incarnation, and be accepted.
+   * supersedes the running incarnation, the member stops and marks its data directory as refused.
+   * Without the mark, a later start from this directory could get a higher number than the
+   * superseding incarnation, and be accepted.
    */
   onMembers(): void {
     const { consensus, logger } = this.context;

@@ -70,7 +70,7 @@ export class Leases {
     const { electionTimeoutMs, maxLeasesPerUser = 0 } = this.context;
     // As in etcd, a lease lasts at least 1.5 election timeouts, so that it outlives an election.
     const minimum = Math.ceil((1.5 * electionTimeoutMs) / 1000);
-    // If the TTL is too large, let the state machine reject it, because while an alarm is active,
+    // Leave it to the state machine to reject a TTL that is too large. While an alarm is active,
     // the client must get the alarm's error instead of the error about the TTL.
     const requested = Math.min(ttlSeconds, MAX_LEASE_TTL_SECONDS + 1);
     const granted = {

@@ -22,10 +22,13 @@ const MAX_EXPIRING = 100;
  * Runs the timers of the leases while this member leads, using the member's monotonic clock.
  *
  * Invariant: no lease ends before its TTL has passed since its last confirmed renewal. Four rules
- * guarantee this. Before the lessor renews a lease or returns its remaining time, a majority must
- * confirm that this member still leads. A new leader restarts the timer of each lease from its TTL
- * or its checkpoint. A renewal is confirmed only when the lease has no checkpoint. A former leader
- * cannot end a lease, because its expiry command has no effect in a later term.
+ * guarantee this:
+ *
+ * - Before the lessor renews a lease or returns its remaining time, a majority must confirm that
+ *   this member still leads.
+ * - A new leader restarts the timer of each lease from the lease's TTL or checkpoint.
+ * - A renewal is confirmed only when the lease has no checkpoint.
+ * - A former leader cannot end a lease, because its expiry command has no effect in a later term.
  */
 export class Lessor {
   /** How many leases this member has renewed and expired as leader. Used for the metrics. */
@@ -109,8 +112,8 @@ export class Lessor {
       const lease = kv().leases.find(id);
       if (lease === undefined) return isRenewal ? 0 : -1;
       if (!isRenewal) return Math.max(0, Math.floor((lease.expiresAt - now) / 1000));
-      // Do not report the lease as expired yet: it survives if the leader changes before it is
-      // revoked.
+      // Do not report the lease as expired yet, because the lease survives if the leader changes
+      // before the expiry is committed.
       if (lease.expiresAt <= now) return ASK_AGAIN;
       this.start(lease);
       if (!this.checkpoints.clear(lease)) return ASK_AGAIN;
@@ -120,10 +123,11 @@ export class Lessor {
   }
 
   /**
-   * Whether this member is the leader and has applied all entries of earlier terms. The first time
-   * this is true in a term, the method also restarts the timers of all leases. It extends each
-   * timer by an election timeout, because there may have been no leader for that long. So no lease
-   * ends before the TTL that was promised to its client has passed.
+   * Whether this member is the leader and has applied all entries of earlier terms.
+   *
+   * The first time this is true in a term, the method also restarts the timers of all leases. It
+   * extends each timer by an election timeout, because clients may have had no leader to renew
+   * their leases for that long.
    */
   #leads(): boolean {
     const { consensus, kv, electionTimeoutMs } = this.context;

@@ -103,8 +103,8 @@ export class Membership {
         'this member has not received the data of the cluster yet',
       );
     }
-    // Add the replica as a temporary member. It has no data until its first start. So if it
-    // disappears, the leader need not wait long before removing it.
+    // Add the replica as a temporary member. It has no data until its first start, so the leader
+    // can remove it quickly if it disappears before then.
     const management = { isTemporary: true, isStopping: false };
     const reason = 'it has asked to join';
     try {

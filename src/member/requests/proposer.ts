@@ -22,9 +22,9 @@ import { estimateCost, isUrgent, weighWrite } from './write-costs.js';
  */
 const UNAUTHENTICATED_FACTOR = 16;
 /**
- * The fraction of the leader's limit on uncommitted bytes that one member's writes can use. With
- * this lower limit, a member slows down its busiest callers before the leader has to reject any
- * write. That is preferable because the leader cannot tell callers apart.
+ * The fraction of the leader's limit on uncommitted bytes that one member's writes can use. A
+ * member reaches this fraction, and slows down its busiest callers, before the leader has to reject
+ * any write. The leader cannot tell callers apart, so its rejections would affect all of them.
  */
 const LOG_PART = 1 / 4;
 

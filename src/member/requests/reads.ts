@@ -119,7 +119,10 @@ type CanSkipApply = (readIndex: number) => boolean;
 
 function readError(end: 'late' | 'stopped'): MemberError {
   if (end === 'stopped') return stoppedError();
-  return new MemberError('MEMBER_TIMEOUT', 'the read was not confirmed and applied in time');
+  return new MemberError(
+    'MEMBER_TIMEOUT',
+    'the read timed out while waiting for the leader, or for this member to catch up',
+  );
 }
 
 /** The number of keys that a read visits before other reads get a turn. */

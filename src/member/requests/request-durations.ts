@@ -39,7 +39,7 @@ export class RequestDurations extends OutcomeHistograms {
    *
    * @param type see requestMetricName
    * @param arrivedAt the clock reading (ms) at which the request arrived
-   * @param ticket if given, the request leaves its lane when it ends
+   * @param ticket the request's ticket from admission control, to release when the request ends
    */
   timed(type: string, done: Done<KvResult>, arrivedAt: number, ticket?: Ticket): Done<KvResult> {
     return (error, result) => {

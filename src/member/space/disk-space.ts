@@ -22,9 +22,9 @@ const TIMEOUTS_UNTIL_DOWN = 10;
 
 /**
  * Measures the free disk space of this member. If the free space is below the reserve, the member
- * logs a warning, and asks the other voters whether they have enough space. If the voters with
- * enough space form a majority without this member, this member stops before its disk is so full
- * that a write fails. Otherwise the cluster needs this member, and NoSpaceAlarm rejects writes.
+ * logs a warning, and asks the other voters whether they have enough space. If those that have
+ * enough space form a majority, this member stops before its disk fills up completely. Otherwise
+ * the cluster needs this member, and NoSpaceAlarm rejects writes.
  *
  * Invariant: the member stops only if a majority of all voters have answered, within a single call
  * of `step`, that they have space. Neither the member itself nor a voter that does not answer

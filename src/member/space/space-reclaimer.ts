@@ -13,8 +13,8 @@ const MIN_GARBAGE_BYTES = MIB;
  */
 const MIN_GARBAGE_PART = 0.25;
 /**
- * The reclaimer does nothing while the garbage in the whole key space is below both of these
- * limits: this fraction of the free disk space, and MIN_GARBAGE_PART times the size of the files.
+ * The reclaimer tolerates garbage up to this fraction of the free disk space, or up to
+ * MIN_GARBAGE_PART of the size of the key space's files, whichever is less.
  */
 const TOLERATED_PART_OF_FREE_SPACE = 0.01;
 /**
@@ -25,10 +25,12 @@ const SPARE_STEP_BYTES = 16 * MIB;
 
 /**
  * Gives the disk space that compacted history occupies back to the file system
- * (docs/decisions/0017). The reclaimer divides the key space into parts by revision. For each part,
- * it compares the size of the files with the size of the data still in use. The difference is
- * garbage. It then rewrites the parts that contain a lot of garbage, one part per step. It does not
- * save its progress, because after a restart the same comparison finds the remaining garbage.
+ * (docs/decisions/0017).
+ *
+ * The reclaimer divides the key space into parts by revision. The garbage in a part is the size of
+ * its files minus the size of its data that are still in use. The reclaimer rewrites the parts that
+ * contain a lot of garbage, one part per step. It does not save its progress, because after a
+ * restart the same calculation finds the remaining garbage.
  *
  * Invariant: at most one step runs at a time, and a step begins only if a fresh measurement shows
  * that the disk has enough free space for it.

@@ -210,9 +210,11 @@ function* voters({ members, wantedVoters, hasMajority, needed }: Cluster): Gener
 
 /**
  * Reports for each zone whether the cluster would survive its loss. Members without `--zone` are
- * grouped by host instead. If no member has a zone, the report is omitted when there is only one
- * host or when no host has more than one voter. In those cases it would add nothing to the summary
- * of the cluster's health.
+ * grouped by host instead.
+ *
+ * If no member has a zone, the hosts are reported only if there are several, and one of them has
+ * more than one voter. Otherwise the report would add nothing to the summary of the cluster's
+ * health.
  */
 function* zones({ zones: all, tolerance }: Cluster): Generator<Finding> {
   const isShared = all.length > 1 && all.some(({ voters }) => voters > 1);

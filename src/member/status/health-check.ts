@@ -39,9 +39,8 @@ export class HealthCheck {
     const limitMs = STALLED_AFTER * electionTimeoutMs;
     const isAwaited = (id: bigint): boolean => {
       const { isHealthy, stalledMs, storedIndex } = consensus.memberHealth(id);
-      // Wait for healthy members to store the entry. Just after an election, no follower counts as
-      // healthy yet. So also wait for any voter that has not yet been stalled long enough to count
-      // as unhealthy.
+      // Wait for healthy members to store the entry. Also wait for voters that have been stalled
+      // for less than `limitMs`, because just after an election no follower counts as healthy yet.
       const isUndecided = hasVote(consensus.configuration, id) && stalledMs < limitMs;
       return storedIndex < entry.index && (isHealthy || isUndecided);
     };

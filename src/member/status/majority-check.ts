@@ -22,8 +22,9 @@ export function missingVoters(members: readonly DescribedMember[]): string[] {
 }
 
 /**
- * Reports that the majority is lost, but leaves the repair of the cluster to an operator. The
- * missing voters might only be cut off from this member, and might still be running without it.
+ * Reports that the majority is lost, but leaves the repair of the cluster to an operator. An
+ * automatic repair would be unsafe, because the missing voters might be running on the other side
+ * of a network partition.
  */
 export async function runMajorityCheck(
   context: MemberContext,

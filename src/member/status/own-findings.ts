@@ -45,7 +45,7 @@ export function ownFindings(
 
 function shedding({ user, host }: Owner): Finding {
   const caller = user ? `the user ${shortText(user)} at ${host}` : host;
-  return finding('SHEDDING_LOAD', `overloaded, refuses requests of ${caller}`);
+  return finding('SHEDDING_LOAD', `overloaded, refuses requests from ${caller}`);
 }
 
 /**

@@ -44,9 +44,10 @@ export function judge(members: readonly DescribedMember[], wantedVoters = 0): Ve
   const tolerance = failureTolerance(sets, isHealthy);
   const serves = tolerance >= 0 && voters.some(isLed);
   const isJoint = voters.some(({ voteChange }) => voteChange !== '');
-  // One finding warns about voters that the cluster cannot afford to lose. Report it only while a
-  // voter is unhealthy or the set of voters is changing. Otherwise a healthy cluster of one or two
-  // voters would always get this warning, because it can never survive the loss of a voter.
+  // The finding VOTERS_NEEDED warns about voters that the cluster cannot afford to lose. Report it
+  // only while a voter is unhealthy or the set of voters is changing. Otherwise a healthy cluster
+  // of one or two voters would always get this warning, because it can never survive the loss of a
+  // voter.
   const isComplete = voters.every(isHealthy) && !isJoint;
   const zones = describeZones(members, survivesLoss);
   const findings = checkCluster({

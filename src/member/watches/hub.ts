@@ -45,11 +45,13 @@ export interface HubOptions {
 }
 
 /**
- * All watches of a member. Synced watches receive each revision before the next entry is applied.
- * A watch is unsynced if it starts at a past revision or if its reader was slow. runWatchCatchUp
- * sends such a watch events from history. The watch becomes synced in the same turn of the event
- * loop in which it catches up. The memory that a watch uses depends neither on how far it lags
- * behind, nor on the size of a revision.
+ * All watches of a member. Synced watches receive each revision before the next entry is applied. A
+ * watch is unsynced if it lags behind, for example because it starts at a past revision or its
+ * client read too slowly. runWatchCatchUp sends such a watch events from history. The watch becomes
+ * synced in the same turn of the event loop in which it catches up.
+ *
+ * The memory that a watch uses depends neither on how far it lags behind, nor on the size of a
+ * revision.
  *
  * Invariant: a listener receives each matching event once, in the order of the revisions and
  * without a gap. If that is not possible, its watch ends and the listener is told why.

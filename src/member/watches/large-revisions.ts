@@ -21,10 +21,11 @@ export interface PartReceiver {
 
 /**
  * Splits a revision into parts if it is too large to send in one turn of the event loop. Only one
- * part is in memory at a time, however many watches wait. Watches that need the same events form a
- * group, called a party, and the events are read and encoded once for the whole party. Parties are
- * served one after the other. A watch whose reader is slow leaves its party, so it does not delay
- * the others.
+ * part is in memory at a time, however many watches wait.
+ *
+ * Watches that need the same events form a group, called a party, and the events are read and
+ * encoded once for the whole party. Parties are served one after the other. A watch whose reader is
+ * slow leaves its party, so it does not delay the others.
  */
 export class LargeRevisions {
   /** The waiting parties, in the order in which they are served. */

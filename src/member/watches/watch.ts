@@ -194,9 +194,9 @@ interface Revision {
 }
 
 /**
- * Caches the events of the most recently read revisions. Watches that fell behind together catch
- * up together, so each event is read and encoded once for all of them. The hub empties the cache
- * when they have caught up, because an event is a view into a buffer and can retain much more
+ * Caches the events of the most recently read revisions. Watches that fell behind together catch up
+ * together, so each event is read and encoded once for all of them. The hub empties the cache when
+ * no unsynced watch is left, because an event is a view into a buffer and can retain much more
  * memory than its own size.
  */
 export class RecentEvents {

@@ -224,8 +224,8 @@ function knowsItsRemoval(
 
 /**
  * Whether a rejection shows that the peer's disk has lost an entry that it had acknowledged. A
- * delayed message cannot cause such a rejection, because the leader's log only grows within a term,
- * and a follower never deletes entries that match the leader's log.
+ * delayed message cannot cause such a rejection, because a leader never deletes entries from the
+ * end of its log, and a follower never deletes entries that match the leader's log.
  */
 function lacksAcknowledged(
   { log }: Raft,
@@ -423,7 +423,7 @@ export function handleAppendEntries(raft: Raft, args: AppendEntriesArgs): Decisi
   if (mismatch) return reject(raft, mismatch.index, mismatch.term);
   appendNew(raft, args.entries);
   const matching = args.prevLogIndex + args.entries.length;
-  raft.disk.saveLog(); // begins before the applier wakes up, because the leader waits for it
+  raft.disk.saveLog(); // the leader waits for this write, so start it before the applier runs
   raft.raiseCommitIndex(Math.min(args.leaderCommit, matching));
   raft.leaderSavedIndex = Math.max(raft.leaderSavedIndex, args.leaderSavedIndex);
   raft.raiseCommitIndex(committedWithLeader(raft));
@@ -499,8 +499,9 @@ function findMismatch(
 }
 
 /**
- * Appends new entries. Existing entries are deleted only if one of them conflicts with a new entry,
- * and only from that index on. Otherwise a delayed message could undo a newer message.
+ * Appends new entries. If an existing entry conflicts with a new one, the log is truncated at that
+ * index. Without a conflict nothing is deleted, so that a delayed message cannot undo a newer
+ * message.
  */
 function appendNew(raft: Raft, entries: readonly LogEntry[]): void {
   const { log } = raft;

@@ -5,7 +5,7 @@ import type { Raft } from '../raft.js';
 import type { WaitingProposal } from '../waiting-requests.js';
 
 const LEADER_OVERLOADED =
-  'the leader has too many proposals that are not committed yet; try again later';
+  'the leader has too many proposals that are not applied yet; try again later';
 
 /** Follower: forwards the waiting proposals to the leader, in as few messages as possible. */
 export function forwardWaiting(raft: Raft, leader: MemberId): void {

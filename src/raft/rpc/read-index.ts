@@ -113,9 +113,12 @@ function addForwardedRead(raft: Raft, args: ReadIndexArgs, done: ReadIndexDone):
 
 /**
  * Whether a ReadIndex request from `origin` in the current term can be answered without a
- * confirmation round. `origin` was still in this term when it sent the request, which was after its
- * reads had begun. This leader is still in this term now. So if these two members form a majority,
- * as they do among three voters, no later term can have had a leader when the reads began.
+ * confirmation round. That is the case if `origin` and this leader form a majority, as they do
+ * among three voters.
+ *
+ * Both members were in this term after the reads began: `origin` when it sent the request, and this
+ * leader now. A leader of a later term needs the vote of one of them, so no such leader existed
+ * when the reads began.
  */
 function isConfirmedBy(raft: Raft, origin: MemberId): boolean {
   return raft.hasCommittedInTerm() && isMajorityWith(raft, origin);

@@ -113,10 +113,12 @@ export async function answerRequestVote(
  * This member does not consult its own configuration before it votes (thesis 4.1), because the
  * candidate counts votes according to the candidate's configuration. A member that has just joined
  * can therefore vote before it has received its first snapshot, and the cluster may need that vote
- * for a majority. This is safe, because such a member is simply a voter with an empty log. It has
- * acknowledged no entries, and it cannot have voted before, because each added member gets a new
- * id. A candidate that lacks committed entries still cannot win, because every majority includes a
- * voter that has those entries.
+ * for a majority.
+ *
+ * The vote of a newly joined member is safe, because that member is simply a voter with an empty
+ * log. It has acknowledged no entries, and it cannot have voted before, because each added member
+ * gets a new id. A candidate that lacks committed entries still cannot win, because every majority
+ * includes a voter that has those entries.
  */
 function handleRequestVote(raft: Raft, args: RequestVoteArgs): RequestVoteReply {
   const refusal = () => ({ term: raft.currentTerm, voteGranted: false });

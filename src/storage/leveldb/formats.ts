@@ -102,8 +102,10 @@ export function usedFiles(
 /**
  * Checks that the blocks of a table can be parsed, and that the table's keys are in ascending order
  * and lie within `bounds`. A table that fails this check can make LevelDB abort the process,
- * because LevelDB does not verify block checksums. This function does not verify them either,
- * because records have their own checksums and a damaged value in a deleted record does no harm.
+ * because LevelDB does not verify block checksums.
+ *
+ * This function checks the structure instead of the block checksums, because records have their own
+ * checksums and a damaged value in a deleted record does no harm.
  */
 export function isWellFormedTable(table: Buffer, bounds: TableBounds): boolean {
   try {

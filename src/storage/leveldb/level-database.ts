@@ -106,11 +106,12 @@ export class LevelDatabase implements Database {
 
   /**
    * LevelDB rewrites a table only to merge it with newer data from the level above. It never
-   * rewrites the last level alone, even if that level contains deleted data. This method therefore
-   * writes deletion markers for the keys `gte` and `lt`. The two markers form a small table that
-   * spans the range, and LevelDB must merge this table down through all levels. The method holds a
-   * view open meanwhile, so that LevelDB does not drop the markers before they have reached the
-   * last level.
+   * rewrites the last level alone, even if that level contains deleted data.
+   *
+   * To force a rewrite, this method writes deletion markers for the keys `gte` and `lt`. The two
+   * markers form a small table that spans the range, and LevelDB must merge this table down through
+   * all levels. The method holds a view open meanwhile, so that LevelDB does not drop the markers
+   * before they have reached the last level.
    */
   async compact({ gte, lt }: ScanRange): Promise<void> {
     const view = this.snapshot();
@@ -126,8 +127,11 @@ export class LevelDatabase implements Database {
   /**
    * Estimates the temporary disk space for merges. A merge of level 0 can rewrite the write buffers
    * and all files of levels 0 and 1. These two levels grow as long as data are written faster than
-   * they are merged. LevelDB removes a merge's old files when the new ones are complete. If a read
-   * is running at that moment, the old files stay until the end of the next merge.
+   * they are merged.
+   *
+   * The estimate includes room for a second merge. LevelDB normally removes a merge's old files
+   * when the new ones are complete. If a read is running at that moment, the old files stay until
+   * the end of the next merge.
    */
   bytesToCompact(): number {
     const { level } = this;

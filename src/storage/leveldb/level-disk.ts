@@ -44,8 +44,8 @@ const KV_TUNING = {
  *
  * The sum of `maxOpenFiles` for the log, the current key space and a new key space must stay below
  * 1,000. LevelDB maps up to 1,000 tables per process into memory, and those tables need no file
- * descriptor. Each further table needs one, but client connections may have used up all
- * descriptors.
+ * descriptor. Each table beyond that limit needs a descriptor, and cannot be opened if client
+ * connections have used up all descriptors.
  */
 const NEW_KV_TUNING = { ...KV_TUNING, maxOpenFiles: 64 };
 

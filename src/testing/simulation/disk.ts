@@ -155,8 +155,8 @@ export class SimDisk implements Disk {
   }
 
   /**
-   * Removes or writes a file. If the process crashes meanwhile, the change may or may not take
-   * effect.
+   * Removes a database or writes a file. If the process crashes meanwhile, the change may or may
+   * not take effect.
    */
   async #change(label: string, apply: () => void): Promise<void> {
     this.volume.pendingChanges.add(apply);

@@ -120,8 +120,8 @@ export class Links {
   ): readonly number[] {
     const { random } = this;
     const { meanDelayMs, bytesPerMs, loss, duplication, replay, reorder } = this.faults;
-    // Always draw the same number of random values, even if the message is lost. Otherwise cutting
-    // one link would change the random values for all other messages.
+    // Draw these four random values even if the message is lost. Otherwise cutting one link would
+    // change the random values for all other messages.
     const isLost = random.chance(loss);
     const isDoubled = random.chance(duplication);
     const isOvertaken = random.chance(reorder);

@@ -62,8 +62,9 @@ interface Call<N extends RpcName> {
 export class Network {
   readonly #endpoints = new Map<MemberId, Endpoint>();
   /**
-   * The identities that were registered with `identify`, by machine. Two processes compare their
-   * incarnations when they connect only if both are registered here.
+   * The identities that were registered with `identify`, by machine. When two processes connect,
+   * they compare their incarnations. The comparison is skipped if either machine is missing from
+   * this map.
    */
   readonly #incarnations = new Map<
     Machine,

@@ -125,8 +125,8 @@ export class Volume {
   readonly databases = new Map<string, StoredDatabase>();
   readonly files = new Map<string, Buffer>();
   /**
-   * The operations on small files (renames and writes) that are in progress. Each takes effect
-   * atomically, at some moment between its start and its completion.
+   * The file writes and database removals that are in progress. Each takes effect atomically, at
+   * some moment between its start and its completion.
    */
   readonly pendingChanges = new Set<() => void>();
   observer: VolumeObserver | null = null;

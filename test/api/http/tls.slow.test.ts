@@ -314,7 +314,7 @@ test('accepts only client certificates for allowed hosts', async () => {
   const good = authority.issue('good', { hosts: ['good.example'] });
   assert.equal(await ask(port, { ...trusting, certFile: good.cert, keyFile: good.key }), '3.7.1');
   assert.match(await ask(port, asAlice), CLOSED);
-  assert.deepEqual(reasons(lines), ['its certificate (alice) is not an allowed one']);
+  assert.deepEqual(reasons(lines), ['its certificate (alice) has no allowed name']);
 });
 
 test('uses a renewed certificate without a restart, once certificate and key match', async () => {
