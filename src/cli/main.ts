@@ -4,6 +4,7 @@ import { commands } from './commands/index.js';
 import { explain } from './connect.js';
 import { selectEmbedded } from './embedded.js';
 import { badArguments, commandError, ExitCode, Failure } from './failure.js';
+import { toggle } from './flags.js';
 import { acceptedFlags, readGlobals } from './globals.js';
 import { ignorePipeErrors, note } from './output.js';
 import { parseCommandLine } from './parse.js';
@@ -36,11 +37,11 @@ async function run(argv: readonly string[]): Promise<number | void> {
     throw badArguments(`${JSON.stringify(lost)} is not valid UTF-8; use etcdctl for a binary key`);
   }
   const isForHelp = /^(help|completion|--get-yargs-completions)$/.test(argv[0] ?? 'help');
-  const helpFlags = argv[0] === 'server' ? ['--help', '-h', '-help'] : ['--help', '-h'];
-  const flagWords = argv.includes('--') ? argv.slice(0, argv.indexOf('--')) : argv;
-  if (isForHelp || flagWords.some((word) => helpFlags.includes(word))) return showHelp(argv);
+  if (isForHelp || (argv[0] === 'server' && argv.includes('-help'))) return showHelp(argv);
 
-  const before = parseCommandLine(argv, { flags: acceptedFlags, maxOwnArgs: 1 });
+  const flags = { ...acceptedFlags, help: { ...toggle('show the help'), alias: 'h' } };
+  const before = parseCommandLine(argv, { flags, maxOwnArgs: 1 });
+  if (before.given.has('help')) return showHelp(argv);
   const [first = '', ...rest] = before.args;
   const names = commands.map(({ name }) => name);
   // Flags may come between the two words of a command name, as in `endpoint --cluster health`.
@@ -51,10 +52,11 @@ async function run(argv: readonly string[]): Promise<number | void> {
 
   const { maxOwnArgs, hasServerFlags = false } = command;
   const after = parseCommandLine(position < 0 ? rest : rest.toSpliced(position, 1), {
-    flags: { ...acceptedFlags, ...command.flags },
+    flags: { ...flags, ...command.flags },
     maxOwnArgs,
     server: hasServerFlags ? await import('../config/flags.js') : undefined,
   });
+  if (after.given.has('help')) return showHelp([command.name]);
   const given = new Map([...before.given, ...after.given]);
   const { embeddedDir, line } = await selectEmbedded(command, { ...after, given });
   const globals = await readGlobals(given, hasServerFlags, embeddedDir);

@@ -180,7 +180,7 @@ export function* tlsWarnings(config: TlsOptions, names: OptionNames): Iterable<s
       yield `${names[listen]} ${plain.url} ${problem}: TLS options have no effect on it`;
     }
     // As in etcd, a missing CA file causes a warning, not an error. The member then uses the
-    // system's trust store, which is safe if that store contains only private authorities.
+    // trust store of Node.js, which is safe if that store contains only private authorities.
     if (cert && requiresClientCertificate && !ca) {
       yield (
         `${names[port.auth]} without ${names[port.ca]} accepts certificates from all public ` +

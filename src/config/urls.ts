@@ -54,7 +54,7 @@ export function isWildcard(host: string): boolean {
 
 /** Whether the host is a loopback address, which only this machine can connect to. */
 export function isLoopback(host: string): boolean {
-  return host === 'localhost' || host === '::1' || /^127\./.test(host);
+  return host === 'localhost' || host === '::1' || /^127\.[\d.]+$/.test(host);
 }
 
 /** Derives the URL to advertise from a listen URL. A wildcard host becomes localhost. */

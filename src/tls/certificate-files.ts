@@ -2,7 +2,6 @@ import { constants, createPrivateKey, type KeyObject, X509Certificate } from 'no
 import { readFile } from 'node:fs/promises';
 import {
   createSecureContext,
-  rootCertificates,
   type SecureContext,
   type SecureContextOptions,
   type SecureVersion,
@@ -162,10 +161,9 @@ export function createMaterial(
   const authorities = files.ca ? parseCertificates(files.ca, bytes.ca) : [];
   const options: SecureContextOptions = {
     ...(bytes.cert && bytes.key ? { cert: bytes.cert, key: bytes.key } : {}),
-    ca: bytes.ca ?? [...rootCertificates],
     // As in etcd, every authority in the CA file is trusted, even an intermediate authority whose
-    // root is not in the file.
-    allowPartialTrustChain: true,
+    // root is not in the file. Without a CA file, Node.js uses its default authorities.
+    ...(bytes.ca ? { ca: bytes.ca, allowPartialTrustChain: true } : {}),
     honorCipherOrder: true,
     ...(rules.ciphers === null ? {} : { ciphers: rules.ciphers }),
     minVersion: rules.minVersion,

@@ -80,7 +80,7 @@ let systemSource: Promise<TlsSource> | undefined;
 
 /**
  * The settings for connecting to an https URL when no TLS options are given. The server's
- * certificate must be from one of the root authorities that are built into Node.js.
+ * certificate must be from one of the authorities that Node.js trusts by default.
  */
 export async function systemTls(): Promise<ClientTls> {
   systemSource ??= openTlsFiles({ cert: null, key: null, ca: null }, DEFAULT_RULES);

@@ -71,6 +71,12 @@ test('lock runs one command at a time, and exits with its exit code', { skip }, 
   assert.equal(await start(['lock', 'l', '--', 'sh', '-c', 'kill -9 $$']).ended, 128 + 9);
 });
 
+test('lock passes -h and --help on to its command', { skip }, async () => {
+  const locked = start(['lock', 'l', 'echo', '-h', '--help']);
+  assert.equal(await locked.ended, 0, locked.stderr);
+  assert.equal(locked.stdout, '-h --help\n');
+});
+
 test('lock ends its command when the lock is lost, first with SIGTERM', { skip }, async () => {
   const script = 'trap "echo terminated" TERM; echo $$; while :; do sleep 0.1; done';
   const holder = start(['lock', '--ttl=30', 'lost', 'sh', '-c', script]);

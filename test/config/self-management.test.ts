@@ -43,6 +43,8 @@ test('--join refuses a peer port at which unauthenticated clients could join', a
   for (const flags of ['--voters=3', `${SECRET} --peer-secret-optional`, TLS, '--peer-auto-tls']) {
     await assert.rejects(load(`--join=peers:2380 ${flags}`), /anybody who reaches .* could join/);
   }
+  const named = '--join=peers:2380 --listen-peer-urls=http://127.0.0.1.example.com:2380';
+  await assert.rejects(load(named), /anybody who reaches .* could join/);
 });
 
 test('rejects an address without a port, and warns of options without effect', async () => {

@@ -94,6 +94,9 @@ test('no value breaks the pages of keys, history and changes', options, async ()
       .nth(1)
       .waitFor();
   }
+  await page.getByPlaceholder('Filter').fill('café');
+  await client.put('awkward/accent', 'café');
+  await page.getByRole('link', { name: 'awkward/accent', exact: true }).waitFor();
   for (const [name, value] of Object.entries(AWKWARD_VALUES)) {
     await open(`keys?key=awkward/${name}`);
     assert.equal(await page.locator('textarea').inputValue(), value, name);

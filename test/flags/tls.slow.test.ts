@@ -13,7 +13,7 @@ import { daemons, options, raftkv } from './daemon.js';
  * The TLS flags together. api/tls.test.ts and transport/peer-tls.test.ts test the parts.
  */
 
-const { place, serving } = daemons();
+const { place, serving, start } = daemons();
 const authority = new Authority();
 after(() => authority.remove());
 
@@ -128,6 +128,24 @@ async function health(
     return null;
   }
 }
+
+test(
+  'a client without --cacert trusts the authorities in NODE_EXTRA_CA_CERTS',
+  options,
+  async () => {
+    const lone = await place('extra');
+    const url = `https://127.0.0.1:${lone.client}`;
+    await serving(lone, [
+      `--listen-client-urls=${url}`,
+      `--cert-file=${server.cert}`,
+      `--key-file=${server.key}`,
+    ]);
+    const put = [`--endpoints=${url}`, 'put', 'key', 'value'];
+    assert.match((await raftkv(put)).stderr, /certificate/);
+    const trusting = start(put, { NODE_EXTRA_CA_CERTS: authority.ca });
+    assert.equal(await trusting.ended, 0, trusting.stderr);
+  },
+);
 
 test('a certificate names a user only with --client-cert-auth', options, async () => {
   const root = authority.issue('root', { commonName: 'root', hosts: [] });

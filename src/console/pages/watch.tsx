@@ -1,5 +1,5 @@
 import { useMemo, useState } from 'preact/hooks';
-import { type Bytes, endOfPrefix, parseKey, showKey } from '../data/bytes.js';
+import { type Bytes, encodeText, endOfPrefix, parseKey, showKey } from '../data/bytes.js';
 import { CompactedError, type KeyEvent, readRange, watchKeys } from '../data/keys.js';
 import { summarize } from '../data/values.js';
 import { Failure, KeyLink } from '../parts/elements.js';
@@ -58,7 +58,7 @@ export function WatchPage() {
   /** The events that were shown when the user paused the page. */
   const [paused, setPaused] = useState<readonly SeenEvent[] | null>(null);
   const shown = (paused ?? events).filter(
-    ({ entry }) => filter === '' || `${showKey(entry.key)} ${entry.value}`.includes(filter),
+    ({ entry }) => showKey(entry.key).includes(filter) || entry.value.includes(encodeText(filter)),
   );
   return (
     <div class="page">
