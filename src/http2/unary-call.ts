@@ -82,7 +82,9 @@ export class UnaryCall extends Call implements UnaryContext {
     if (this.isOver) return;
     this.setOver(failure?.code ?? Status.OK);
     this.#onCancel = null;
-    const { sender } = this.connection;
+    const { sender, memory } = this.connection;
+    // The connection was evicted, so a queued response would be neither sent nor counted.
+    if (memory.isClosed) return;
     if (!failure) {
       this.meter.onSent(response.length);
       sender.send(this, response, this.budget.hadRoom);

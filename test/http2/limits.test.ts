@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
 import { Duplex } from 'node:stream';
 import { test } from 'node:test';
 import { setImmediate as turn } from 'node:timers/promises';
@@ -10,8 +11,13 @@ import { ErrorCode } from '../../src/http2/frames.js';
 import { HeaderBlocks } from '../../src/http2/header-blocks.js';
 import { RequestHead } from '../../src/http2/request-headers.js';
 import { KVService, WatchService } from '../../src/rpc/generated/etcdserverpb.js';
-import type { ServiceTable, StreamHandler, UnaryHandler } from '../../src/rpc/handlers.js';
-import { heapBytes } from '../api/heap.js';
+import type {
+  ServiceTable,
+  StreamHandler,
+  UnaryHandler,
+  UnaryReply,
+} from '../../src/rpc/handlers.js';
+import { collectGarbage, heapBytes } from '../api/heap.js';
 import { intercepting } from '../api/interceptors/support.js';
 import { assertNoSlower, collidingStreamIds } from '../lib/collisions.js';
 import { stopTime } from '../manual-clock.js';
@@ -207,6 +213,30 @@ test('a client with too many unread replies is evicted, but not one with a singl
   patient.send(readingAgain);
   assert.equal((await patient.outcome(1)).body.length, large.length + 5);
   assert.equal((await patient.outcome(3)).status, 0);
+});
+
+test('a busy member frees the replies of an evicted client before it cancels the calls', async (t) => {
+  const budget = new MemoryBudget({ limitBytes: MIB });
+  const pending: UnaryReply[] = [];
+  const wait: UnaryHandler = (_request, _call, reply) => void pending.push(reply);
+  const tables = [{ unary: new Map([[WAIT, wait]]), streams: new Map() }];
+  const [near] = duplexPair();
+  grpcServer({ tables, budget }).accept(near);
+  near.push(Buffer.concat([notReading, repeat(4, (place) => callOf(2 * place + 1, WAIT))]));
+  await until('the calls have arrived', () => pending.length === 4);
+  // The scheduler has no time for the task that cancels the calls.
+  t.mock.method(budget.scheduler, 'run', () => undefined);
+  const answer = (reply: UnaryReply) => {
+    const response = Buffer.alloc(2 * MIB);
+    reply(null, response);
+    return new WeakRef(response.buffer);
+  };
+  const responses = pending.slice(0, 2).map(answer);
+  await once(near, 'close');
+  responses.push(...pending.slice(2).map(answer));
+  await turn();
+  collectGarbage();
+  assert.equal(responses.filter((response) => response.deref()).length, 0);
 });
 
 /** A read that waits for room in the budget, as the reads of a member do. */
