@@ -225,7 +225,7 @@ class Lane {
     if (isProbeLate && this.#window === Infinity) {
       this.#window = Math.max(MIN_WINDOW, this.#inFlight);
     }
-    return this.canStart(owner) ? this.#begin(owner, weight, now) : null;
+    return this.#canStart(owner) ? this.#begin(owner, weight, now) : null;
   }
 
   /**
@@ -264,7 +264,7 @@ class Lane {
   }
 
   /** Whether a request of this owner would start at once. */
-  canStart(owner: Owner): boolean {
+  #canStart(owner: Owner): boolean {
     if (this.#waiters.size === 0 && this.#hasRoom()) return true;
     const isIdle = !this.running.find(owner.path) && this.#queue.turnsBefore(owner.path) === 0;
     return isIdle && this.#hasRoom(RESERVE_FACTOR);

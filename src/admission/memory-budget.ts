@@ -266,7 +266,7 @@ export class MemoryBudget {
     while (this.#isOverLimit) {
       const victim = this.#victimFor(charged);
       const before = victim.heldBytes;
-      const reason = victim.isAuthenticated ? 'it holds the most' : 'it is not authenticated';
+      const reason = victim.isAuthenticated ? 'it uses the most memory' : 'it is not authenticated';
       this.#record(victim, reason);
       victim.connection.rejectRequests(before / 2);
       if (victim.heldBytes >= before) victim.evict();

@@ -85,7 +85,7 @@ const STATUSES: Readonly<
   ),
   MEMBER_LEADER_CHANGED: unavailable('etcdserver: leader changed'),
   MEMBER_NO_LEADER: unavailable(EtcdError.noLeader),
-  // etcd defines RESOURCE_EXHAUSTED for this error, but actually sends this status.
+  // etcd defines RESOURCE_EXHAUSTED for this error, but actually sends UNKNOWN.
   MEMBER_TOO_MANY_REQUESTS: TOO_MANY_REQUESTS,
   MEMBER_REQUEST_TOO_LARGE: invalidArgument(EtcdError.requestTooLarge),
   MEMBER_STOPPED: SERVER_STOPPED,
@@ -114,7 +114,7 @@ const STATUSES: Readonly<
   MEMBER_NOT_LEARNER: failedPrecondition('etcdserver: can only promote a learner member'),
   MEMBER_LEARNER_NOT_READY: failedPrecondition(EtcdError.learnerNotReady),
   MEMBER_TOO_MANY_LEARNERS: failedPrecondition('etcdserver: too many learner members in cluster'),
-  // etcd defines FAILED_PRECONDITION for this error, but actually sends this status.
+  // etcd defines FAILED_PRECONDITION for this error, but actually sends UNKNOWN.
   MEMBER_NOT_ENOUGH_STARTED: unknown(EtcdError.notEnoughStarted),
   MEMBER_UNHEALTHY: unavailable(EtcdError.unhealthyCluster),
 };

@@ -65,8 +65,8 @@ export interface ClientServiceOptions {
   readonly clock?: Clock;
   readonly random?: Random;
   /**
-   * Returns the current time, which is used to compute the id of a new member and the revision that
-   * follows a restore.
+   * Returns the current time. Two values are derived from it: the id of a new member, and the first
+   * revision after a restore.
    */
   readonly unixSeconds?: () => number;
 }

@@ -65,8 +65,8 @@ export async function viewCluster(globals: Globals) {
     throw new Failure(
       ExitCode.unhealthy,
       `member ${formatId(first.memberId)} reports that it has no leader, and the cluster at ` +
-        `${withLeader.endpoint} does not list it; that member was removed, or is a copy, ` +
-        'so stop it or use another endpoint',
+        `${withLeader.endpoint} does not list it; that member was removed, or runs on a copied ` +
+        'data directory. Stop it, or use another endpoint',
     );
   }
 

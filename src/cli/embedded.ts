@@ -45,7 +45,7 @@ export async function selectEmbedded(command: Command, line: CommandLine) {
   const { name, hasServerFlags, flags = {} } = command;
   const hasOwnFlag = hasServerFlags || 'data-dir' in flags;
   const isClient = !hasOwnFlag || CLIENTS_WITH_DATA_DIR.includes(name);
-  if (embedded && !isClient) throw badArguments(`${name} is not a client; omit --embedded`);
+  if (embedded && !isClient) throw badArguments(`${name} is not a client command; omit --embedded`);
   if (!embedded && hasOwnFlag) {
     if (
       isClient &&

@@ -118,7 +118,7 @@ export async function tryBackupDir(config: ServerConfig): Promise<Finding[]> {
   try {
     const store = await openBackupStore(directory, config.backupKeyFile, signal);
     if ((await store.list()) === null) {
-      const advice = 'mount or create it, because a new cluster waits until it exists';
+      const advice = 'mount or create the directory; a new cluster does not start without it';
       return [warning('backups', `--backup-dir ${directory} does not exist`, advice)];
     }
     const name = `raftkv-check-${randomUUID()}`;

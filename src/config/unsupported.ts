@@ -139,7 +139,7 @@ function reasonToIgnore(
   if (text === '0' && DEFAULT_FOR_ZERO.includes(flag)) return '0 selects the default';
   const isByRevision = given.get('auto-compaction-mode')?.text === 'revision';
   if (flag === 'auto-compaction-retention' && isByRevision && /^[\d.]+[hms]/.test(text)) {
-    return `revision mode needs a number, not ${text}, so the history is not compacted`;
+    return `revision mode needs a number, not ${text}; automatic compaction is disabled`;
   }
   const reason = rejected.get(flag);
   if (reason === undefined) return ignored.get(flag) ?? null;

@@ -171,8 +171,9 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
     stream.on('close', () => {
       this.#close();
       this.#cancelEarlyCheck?.();
-      // Cancelling the calls can take many turns on a busy member. Free their messages now, because
-      // the memory budget no longer counts the messages of an evicted connection.
+      // Cancelling the calls can take many turns on a busy member. Free the queued input and
+      // output now, because the memory budget no longer counts what an evicted connection holds.
+      this.#discardInput();
       for (const call of this.#calls.values()) {
         if (call.outgoing.bytes > 0) this.sender.discard(call);
       }

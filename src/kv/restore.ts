@@ -111,7 +111,7 @@ export class RestoreTable {
         'another restore is in progress; to cancel it, run `raftkv snapshot cancel-restore`',
       );
     }
-    if (id <= 0n) throw restoreRefused('its id must be positive');
+    if (id <= 0n) throw restoreRefused('the restore id must be positive');
     const lease = { id, ttlSeconds: RESTORE_TTL_SECONDS, grantIndex, remainingSeconds: 0 };
     this.leases.grant({ ...lease, owner: '' }, 0);
     this.upload = { id, sizeBytes, backupTimelineId, receivedBytes: 0, finishedMs: 0 };

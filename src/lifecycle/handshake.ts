@@ -141,7 +141,7 @@ export class MemberHandshake implements Handshake {
       const listed = members.find(({ id }) => id === fromId);
       if (!listed) return `member ${formatId(fromId)} does not belong to this cluster`;
       const reason = caller.checkCertificate(listed.peerURLs);
-      return reason && `not member ${formatId(fromId)}: ${reason}`;
+      return reason && `the caller cannot be member ${formatId(fromId)}: ${reason}`;
     };
     const problem = checkAgainst(peers());
     if (problem === null) return null;

@@ -155,7 +155,7 @@ function obstacleToBootstrap(
   const balancer = indirect.find(({ url }) => isLoadBalancer(url, recent));
   if (balancer) {
     const { url } = balancer;
-    return `${url} is a load balancer, at which different replicas answer; ${EACH_ADDRESS}`;
+    return `${url} is a load balancer in front of several replicas; ${EACH_ADDRESS}`;
   }
   const urls = [own, ...answers].map(primaryUrl).sort();
   const shared = urls.find((url, place) => url === urls[place + 1]);

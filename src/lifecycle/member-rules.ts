@@ -282,9 +282,12 @@ export function decideForUnusableData(
   const wantsOneVoter = policy.kind === 'selfManaged' && policy.voters === 1;
   if (isDamaged && isAlone && wantsOneVoter) return { kind: 'fail' };
   const problem = isDamaged ? 'are damaged' : 'are superseded';
-  const kept = 'are kept until the replicas in --join have a leader';
+  const kept = 'the data are kept until the replicas in --join have a leader';
   return {
-    ...wait(`the data of this member ${problem}, and ${kept}: ${error.message}`),
+    ...wait(
+      `the data of this member ${problem} (${error.message}); ${kept}. ` +
+        'This replica then moves the data aside and rejoins as a new member',
+    ),
     leaderUrls: members.flatMap(
       ({ leaderId, cluster }) => cluster.members.find(({ id }) => id === leaderId)?.peerURLs ?? [],
     ),

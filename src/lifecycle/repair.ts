@@ -78,10 +78,11 @@ export async function repairIfDue(
 }
 
 /**
- * Records that `--force-new-cluster` must not trigger a repair. Call this for each member that
- * starts while the flag is set, before the member receives data. When a replica joins again, it
- * gets a new member marker file with no record of the earlier repair. Without this call, the flag
- * would then take effect a second time.
+ * Prevents a second repair by recording that `--force-new-cluster` has already been used. This is
+ * needed because a replica that rejoins gets a new member marker file, which has no record of the
+ * earlier repair.
+ *
+ * Call this for each member that starts while the flag is set, before the member receives data.
  */
 export async function markFlagAsUsed(disk: Disk): Promise<void> {
   const marker = await readMemberMarker(disk);

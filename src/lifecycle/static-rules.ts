@@ -119,8 +119,8 @@ function findClusterOfAdded(
     'MEMBER_CANNOT_JOIN',
     `this data directory belongs to cluster ${ownId}, but --initial-cluster lists more members ` +
       'than that cluster has, and the extra members have bootstrapped a second cluster ' +
-      `at ${second.url}. Stop them, empty their data directories, start this member, ` +
-      'and add them with `raftkv member add`',
+      `at ${second.url}. Stop the extra members and empty their data directories. ` +
+      'Then start this member, and add the extra members with `raftkv member add`',
   );
 }
 

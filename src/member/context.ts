@@ -28,8 +28,8 @@ export type KvReader = Omit<
 >;
 
 /**
- * The shared state that the components of a member may read but not change. If a component needs to
- * change something, it receives that object separately.
+ * The shared state that the components of a member may read but not change. A component that
+ * changes state receives the mutable object as a separate dependency.
  */
 export interface MemberContext extends LocalContext {
   /**

@@ -625,7 +625,7 @@ export class Raft {
         learners: learners.map(hexOrNull),
         outgoingVoters: outgoingVoters?.map(hexOrNull),
       },
-      'configuration in force',
+      'using this membership configuration',
     );
     this.ports.onConfiguration?.();
   }

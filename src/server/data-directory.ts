@@ -66,7 +66,7 @@ export function dataFolders(config: ServerConfig, logger: Logger): DataFolders {
       replaceFile(join(dataDir, name), (file) => file.writeFile(content)),
     async moveAside() {
       await setAside(config, true);
-      logger.warn({ path: aside }, 'set the data aside');
+      logger.warn({ path: aside }, 'moved the data aside');
     },
     discard: () => setAside(config, false),
     async archive(suffix) {

@@ -69,8 +69,8 @@ export class NewerFormatError extends RaftkvError {
 
 export function earlierFormat(dataDir: string): NewerFormatError {
   return new NewerFormatError(
-    `a build before release 0.2.0 wrote data directory ${dataDir}; ` +
-      'save a backup with that build, and restore it to an empty directory',
+    `data directory ${dataDir} was written by a build older than 0.2.0; ` +
+      'save a backup with that build, and restore the backup to an empty directory',
   );
 }
 

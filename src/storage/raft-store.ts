@@ -542,7 +542,7 @@ function assertOnlyLastWrite({ path, offset, before, after }: UnreadableEnd, ser
   if (last <= firstUnreadable) return;
   const found =
     `the write at byte ${offset} is damaged, ` +
-    `and at least ${last - firstUnreadable} more follow it`;
+    `and at least ${last - firstUnreadable} more writes follow it`;
   throw new DamageError(
     path,
     `${found}, so acknowledged writes would be lost if the member started with this log`,

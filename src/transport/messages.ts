@@ -109,7 +109,7 @@ export function decodeMessage(bytes: Uint8Array): PeerMessage {
 /** Buffers in the result are views into `bytes`. @throws MalformedMessageError */
 export function decodeArgs<N extends RpcName>(name: N, bytes: Uint8Array): Args<N> {
   const { request } = decodeMessage(bytes);
-  if (request?.case !== name) throw malformed(`expected a request ${name}`);
+  if (request?.case !== name) throw malformed(`expected a request of type ${name}`);
   return receivedArgs(name, request.value);
 }
 

@@ -23,7 +23,7 @@ export interface File {
 }
 
 /** The data of a cluster, as the schedules of its members see them. */
-class Cluster {
+class ClusterData {
   readonly isPublished = true;
   readonly hasCorruptAlarm = false;
   readonly dataBytes = 0;
@@ -54,7 +54,7 @@ export class World {
   readonly #clockErrors = new Map<string, number>();
   readonly #isShared: boolean;
   readonly #retention: number;
-  #cluster!: Cluster;
+  #cluster!: ClusterData;
   #numbers = 0;
   /** The probability that a request to a store fails. */
   #failure = 0;
@@ -83,7 +83,7 @@ export class World {
   begin(from: Pick<File, 'revision' | 'changes'> | null, past: readonly bigint[]): void {
     const nowMs = this.#wallClock(this.random.pick(NAMES));
     const revision = from ? raisedRevision(from.revision, nowMs, silentLogger) : 1;
-    this.#cluster = new Cluster(BigInt(++this.#numbers), past, revision, from?.changes ?? []);
+    this.#cluster = new ClusterData(BigInt(++this.#numbers), past, revision, from?.changes ?? []);
     this.story.push(`timeline ${this.#numbers.toString(16)} begins at revision ${revision}`);
   }
 
@@ -203,7 +203,7 @@ export class World {
     await this.clock.run(ms);
   }
 
-  #start(cluster: Cluster, name: string): void {
+  #start(cluster: ClusterData, name: string): void {
     let opened = {};
     const member = Object.create(cluster, {
       isLeader: { get: () => cluster.leader === name },

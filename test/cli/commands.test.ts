@@ -334,7 +334,7 @@ test('snapshots', async () => {
       5,
       /^Error: directory (\w:)?.nowhere does not exist; create it first$/m,
     ],
-    'snapshot save - --data-dir n1': [128, /--data-dir needs a file, not -$/m],
+    'snapshot save - --data-dir n1': [128, /--data-dir cannot be used when saving to stdout$/m],
   });
   writeFileSync(backup, 'not a backup');
   await assertFails({ [`snapshot status ${backup}`]: [1, /backup\.db/] });

@@ -50,7 +50,7 @@ test(
     const files = filesOf(log);
     member.start();
     assert.equal(await member.ended(), UNUSABLE_DATA);
-    assert.match(member.log, /at least 9 more follow it, so acknowledged writes would be lost/);
+    assert.match(member.log, /least 9 more writes follow it, so acknowledged writes would be lost/);
 
     const saved = await save();
     assert.equal(saved.code, 0, saved.stderr);
@@ -128,7 +128,7 @@ scenario(
 
     for (const replica of [damaged, second]) replicas.start(replica);
     await damaged.logs(
-      /are kept until the replicas in --join have a leader.*acknowledged writes would be lost/,
+      /acknowledged writes would be lost.*are kept until the replicas in --join have a leader/,
     );
     assert.equal((await damaged.probe('/livez')).status, 200);
     assert.deepEqual(filesOf(log), files);

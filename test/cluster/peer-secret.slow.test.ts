@@ -87,7 +87,7 @@ scenario('a removed replica keeps a secret that came from a pipe', [], async (re
   await piped.ready();
   const { id } = await piped.status();
   await callOnce(member.clientPort, methods.memberRemove, { ID: id });
-  await piped.logs(/set the data aside/);
+  await piped.logs(/moved the data aside/);
   await piped.ready();
   assert.notEqual((await piped.status()).id, id);
 });

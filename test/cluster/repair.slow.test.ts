@@ -180,7 +180,7 @@ scenario(
 
     for (const voter of voters) voter.resume();
     for (const replica of replicas.all.filter((one) => one !== repaired)) {
-      await replica.logs(/set the data aside/);
+      await replica.logs(/moved the data aside/);
       await replica.ready();
       assert.equal((await replica.status()).clusterId, clusterId);
       assert.deepEqual([await countAt(replica, 'old/'), await countAt(replica, 'new/')], [1n, 1n]);

@@ -108,7 +108,7 @@ scenario(
     replicas.start(learner, ['--voters=1', '--force-new-cluster']);
     await learner.ready();
     replicas.start(voter, ['--voters=1']);
-    await voter.logs(/set the data aside/);
+    await voter.logs(/moved the data aside/);
     await voter.ready();
     assert.deepEqual(await contentOf(voter), { old: 5, lost: 200 });
   },
@@ -229,7 +229,7 @@ scenario(
     await write(witness, 'kept', 30);
     await rollBack([a, b]);
     for (const replica of [a, b]) replicas.start(replica);
-    for (const replica of [a, b]) await replica.logs(/are superseded, and are kept/);
+    for (const replica of [a, b]) await replica.logs(/are superseded .* are kept until/);
     assert.equal([a, b].some(hasSetAside), false);
 
     assert.equal((await commandAt(witness, 'repair --yes')).code, 0);
@@ -246,7 +246,7 @@ scenario('clones with their own --join never join the original', FLAGS, async (p
   await stopped.terminate();
 
   for (const clone of clones) staging.start(clone);
-  for (const clone of clones.slice(0, 2)) await clone.logs(/are superseded, and are kept/);
+  for (const clone of clones.slice(0, 2)) await clone.logs(/are superseded .* are kept until/);
   // Nothing shows that the third is a copy, because its original does not run.
   await clones[2].logs(/cannot reach a majority of voters/);
   for (const clone of clones) assert.notEqual((await clone.probe('/readyz')).status, 200);

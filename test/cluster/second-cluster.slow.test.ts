@@ -104,7 +104,7 @@ scenario(
     const [second, gone] = (await replicas.create(2)) as Three;
     replicas.start(second, ['--voters=1']);
     await second.ready();
-    const found = `automatic restore would fail, because of --join at r2: no answer from ${gone.peerUrl}`;
+    const found = `automatic restore would fail, because of a --join address of r2: no answer from ${gone.peerUrl}`;
     await until('status says so', async () =>
       (await command('status', [first])).stdout.includes(found),
     );
@@ -139,7 +139,7 @@ scenario('copies of all machines displace no running member', [], async (replica
   }
   for (const copy of copies) {
     await copy.until('has joined as a new member, or has displaced one', () => {
-      return /set the data aside/.test(copy.log) || originals.some(isSetAside);
+      return /moved the data aside/.test(copy.log) || originals.some(isSetAside);
     });
   }
   assert.equal(originals.find(isSetAside)?.name, undefined);
@@ -185,5 +185,5 @@ scenario('replicas recognize the address of a load balancer', [], async (replica
   assert.match(tooFew, /If \S+ is a load balancer, give --join the addresses of the replicas/);
   assert.doesNotMatch(tooFew, /lower/);
   isSticky = false;
-  await reasonOf(all[2], new RegExp(`${address} is a load balancer, at which`));
+  await reasonOf(all[2], new RegExp(`${address} is a load balancer in front of`));
 });

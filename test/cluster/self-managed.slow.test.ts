@@ -57,7 +57,7 @@ scenario(
       const removed = replicas.all.find((replica) => replica !== leader) as Replica;
       const { id } = await removed.status();
       await callOnce(leader.clientPort, methods.memberRemove, { ID: id });
-      await removed.logs(/set the data aside/);
+      await removed.logs(/moved the data aside/);
       await removed.ready();
       assert.notEqual((await removed.status()).id, id);
       assert.ok(existsSync(join(removed.dataDir, 'set-aside', 'member.meta')));

@@ -196,5 +196,5 @@ test('a data directory of a build before 0.2.0 is refused, and stays as it is', 
   for (const name of ['member', 'log']) {
     renameSync(join(path, `${name}.meta`), join(path, `${name}.json`));
   }
-  await assertRefused(path, /a build before release 0.2.0 wrote .*; save a backup with that build/);
+  await assertRefused(path, /by a build older than 0.2.0; save a backup with that build/);
 });

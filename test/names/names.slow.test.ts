@@ -135,7 +135,7 @@ scenario('the cluster keeps serving when all addresses change while it runs', ''
   for (const [i, member] of members.entries()) {
     await writes(member, `[${changed[i]}]`);
     await member.logs(/because this machine has a new address/);
-    assert.doesNotMatch(member.log, /set the data aside/);
+    assert.doesNotMatch(member.log, /moved the data aside/);
   }
 });
 

@@ -3,7 +3,7 @@ import { describe, test } from 'node:test';
 import { SnapshotExpiredError } from '../../src/raft/errors.js';
 import { RaftNode } from '../../src/raft/node.js';
 import { answerInstallSnapshot } from '../../src/raft/rpc/install-snapshot.js';
-import type { Cluster } from './support/cluster.js';
+import type { RaftCluster } from './support/cluster.js';
 import { kindOf } from './support/describe.js';
 import type { Message } from './support/network.js';
 import { clusterWith, T } from './support/paper.js';
@@ -29,12 +29,12 @@ test('compacts the log after snapshotCount entries, and keeps some for slow foll
 
 describe('§7 log compaction when the log exceeds its size limit', () => {
   const options = { snapshotCatchupEntries: 0, maxLogBytes: 1_000 };
-  const propose = (cluster: Cluster, entries: number): void => {
+  const propose = (cluster: RaftCluster, entries: number): void => {
     for (let count = 0; count < entries; count++) {
       cluster.member('n1').up.propose(Buffer.from(`c${count}`), Infinity, () => {});
     }
   };
-  const sentSnapshots = (cluster: Cluster): number =>
+  const sentSnapshots = (cluster: RaftCluster): number =>
     cluster.raft('n1').counts.sentSnapshots.succeeded;
 
   test('a follower that is a little slower than the majority receives the entries, and no snapshot', async () => {

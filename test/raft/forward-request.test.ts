@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { ForwardedResponse } from '../../src/raft/messages.js';
-import { Cluster } from './support/cluster.js';
+import { RaftCluster } from './support/cluster.js';
 
 type Response = ForwardedResponse['response'];
 
@@ -11,8 +11,8 @@ function response(ttlSeconds: number): Response {
   return { case: 'leaseTimes', value: { ttlSeconds: [ttlSeconds] } };
 }
 
-async function clusterLedByN1(): Promise<Cluster> {
-  const cluster = new Cluster(['n1', 'n2', 'n3']);
+async function clusterLedByN1(): Promise<RaftCluster> {
+  const cluster = new RaftCluster(['n1', 'n2', 'n3']);
   await cluster.start();
   await cluster.elect(cluster.member('n1'));
   await cluster.deliverAll();
@@ -20,7 +20,7 @@ async function clusterLedByN1(): Promise<Cluster> {
 }
 
 /** Sends a request from `name`. The list holds the response once it has arrived. */
-function forward(cluster: Cluster, name: string): Response[] {
+function forward(cluster: RaftCluster, name: string): Response[] {
   const responses: Response[] = [];
   void cluster
     .member(name)

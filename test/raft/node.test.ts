@@ -4,11 +4,11 @@ import { TransferError } from '../../src/raft/errors.js';
 import { MAX_READS_PER_ROUND } from '../../src/raft/leader-state.js';
 import { RaftNode } from '../../src/raft/node.js';
 import type { ProposalOutcome } from '../../src/raft/waiting-requests.js';
-import { Cluster } from './support/cluster.js';
+import { RaftCluster } from './support/cluster.js';
 import type { Message } from './support/network.js';
 
-async function clusterLedBy(name: string, names: string[]): Promise<Cluster> {
-  const cluster = new Cluster(names);
+async function clusterLedBy(name: string, names: string[]): Promise<RaftCluster> {
+  const cluster = new RaftCluster(names);
   await cluster.start();
   await cluster.elect(cluster.member(name));
   await cluster.settle();
@@ -82,7 +82,7 @@ test('a member that stops ends each waiting request once', async () => {
 });
 
 test('a member that stops during the installation of a snapshot does not reply to the last chunk', async () => {
-  const cluster = new Cluster(['n1', 'n2', 'n3']);
+  const cluster = new RaftCluster(['n1', 'n2', 'n3']);
   for (const name of ['n1', 'n2']) {
     cluster.member(name).drawLog([1], { index: 3, term: 1 });
   }
@@ -147,7 +147,7 @@ test('a member with a failed disk stops without a reply', async () => {
 });
 
 test('two copies of a chunk that arrive in one turn are written once', async () => {
-  const cluster = new Cluster(['n1', 'n2', 'n3']);
+  const cluster = new RaftCluster(['n1', 'n2', 'n3']);
   for (const name of ['n1', 'n2']) {
     cluster.member(name).drawLog([1], { index: 3, term: 1 });
   }

@@ -5,7 +5,7 @@ import { type Configuration, type LogEntry, MAX_TERM_LEAP } from '../../src/raft
 import { RaftNode } from '../../src/raft/node.js';
 import { PeerReceiver } from '../../src/raft/node.js';
 import { MalformedMessageError } from '../../src/rpc/wire.js';
-import { Cluster } from './support/cluster.js';
+import { RaftCluster } from './support/cluster.js';
 import { append, clusterWith, vote } from './support/paper.js';
 
 const NO_OP = Buffer.alloc(0);
@@ -65,7 +65,7 @@ test('rejects a leader that removes all other voters at once', async () => {
 });
 
 test('rejects an entry whose term is below the term of the snapshot before it', async () => {
-  const cluster = new Cluster(['n1', 'n2', 'n3']);
+  const cluster = new RaftCluster(['n1', 'n2', 'n3']);
   cluster.member('n1').drawLog([], { index: 3, term: 2 });
   await cluster.start();
   const raft = cluster.raft('n1');

@@ -3,15 +3,15 @@ import { test } from 'node:test';
 import { MAX_READ_ROUNDS } from '../../src/raft/leader-state.js';
 import { RaftNode } from '../../src/raft/node.js';
 import { defaultRaftOptions } from '../../src/raft/options.js';
-import { Cluster } from './support/cluster.js';
+import { RaftCluster } from './support/cluster.js';
 import { kindOf } from './support/describe.js';
 
 // A slow state machine, disk or peer must not block the rest of consensus.
 
 const { maxApplyBatch, maxInflightAppends } = defaultRaftOptions;
 
-async function clusterLedBy(name: string, size = 3, options = {}): Promise<Cluster> {
-  const cluster = new Cluster(
+async function clusterLedBy(name: string, size = 3, options = {}): Promise<RaftCluster> {
+  const cluster = new RaftCluster(
     Array.from({ length: size }, (_, position) => `n${position + 1}`),
     options,
   );
@@ -132,7 +132,7 @@ test('proposals in one turn of the event loop share one write, and one message p
 });
 
 test('reads fail at their deadline if no leader confirms them', async () => {
-  const cluster = new Cluster(['n1', 'n2', 'n3']);
+  const cluster = new RaftCluster(['n1', 'n2', 'n3']);
   await cluster.start();
   await cluster.elect(cluster.member('n1'));
   let answer: number | null | undefined;

@@ -75,7 +75,7 @@ export class Host extends Machine {
 }
 
 /** The machines of a simulated cluster: disks, network, and the members that run on them. */
-export class Cluster {
+export class SimulatedCluster {
   /** The machines of the members. */
   hosts: Host[];
   readonly links: Links;

@@ -3,7 +3,7 @@ import { asError } from '../../src/lib/errors.js';
 import { MemberError } from '../../src/member/errors.js';
 import type { Member } from '../../src/member/member.js';
 import { isDiskFailure } from '../../src/testing/simulation/disk.js';
-import { Cluster, type Host } from './cluster.js';
+import { SimulatedCluster, type Host } from './cluster.js';
 import { Oracle } from './oracle.js';
 import { calm, drawProfile, type Focus, type Profile } from './profile.js';
 import { type RunOptions, Timeline } from './timeline.js';
@@ -22,7 +22,7 @@ export interface SimulationOptions extends RunOptions {
 export class Simulation extends Timeline {
   readonly profile: Profile;
   readonly oracle: Oracle;
-  readonly cluster: Cluster;
+  readonly cluster: SimulatedCluster;
   requests = 0;
 
   constructor(override readonly options: SimulationOptions) {
@@ -33,7 +33,7 @@ export class Simulation extends Timeline {
     };
     const { clockDrift, firstRevision } = this.profile;
     this.oracle = new Oracle(this.scheduler, 1 + clockDrift, firstRevision);
-    this.cluster = new Cluster(this);
+    this.cluster = new SimulatedCluster(this);
   }
 
   /** A simulation for a test: three members with default options, and no faults. */

@@ -46,12 +46,12 @@ const refusals: readonly (readonly [string, (disk: Disk) => Promise<void>, RegEx
   [
     'of an earlier format',
     (disk) => writeJsonFile(disk, 'member.meta', { format: 3 }),
-    /a build before release 0.2.0 wrote/,
+    /written by a build older than 0.2.0/,
   ],
   [
     'whose log.meta names no database',
     (disk) => writeJsonFile(disk, 'log.meta', { serial: 1, writes: 0 }),
-    /a build before release 0.2.0 wrote/,
+    /written by a build older than 0.2.0/,
   ],
   [
     'of another member',

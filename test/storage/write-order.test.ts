@@ -6,7 +6,7 @@ import { RaftNode } from '../../src/raft/node.js';
 import { defaultRaftOptions } from '../../src/raft/options.js';
 import type { Transport } from '../../src/raft/ports.js';
 import { RaftStoreOnDisk } from '../../src/storage/raft-store.js';
-import { Cluster } from '../raft/support/cluster.js';
+import { RaftCluster } from '../raft/support/cluster.js';
 import { ProcessClock } from '../raft/support/member.js';
 import { append } from '../raft/support/paper.js';
 import { ToyMachine } from '../raft/support/toy-machine.js';
@@ -18,7 +18,7 @@ import { temporaryDisk } from './fixtures.js';
  */
 
 test('a leader sends entries to its peers before it writes them to its own disk', async (t) => {
-  const cluster = new Cluster(['n1', 'n2', 'n3']);
+  const cluster = new RaftCluster(['n1', 'n2', 'n3']);
   await cluster.start();
   const leader = cluster.member('n1');
   await cluster.elect(leader);

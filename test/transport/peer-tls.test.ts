@@ -242,13 +242,13 @@ const impostors: readonly (readonly [string, () => Pair, bigint, RegExp])[] = [
     'of a user',
     () => issue('user', { commonName: 'mallory', hosts: [], usages: ['client'] }),
     ALICE,
-    /^not member 8e9e: its certificate names no host, only the common name mallory, expected 127\.0\.0\.1 or alice\.members\.example; give that peer .*--peer-cert-allowed-hostname$/,
+    /^the caller cannot be member 8e9e: its certificate names no host, only the common name mallory, expected 127\.0\.0\.1 or alice\.members\.example; give that peer .*--peer-cert-allowed-hostname$/,
   ],
   [
     'of a web server',
     () => issue('web', { commonName: 'www', hosts: ['www.example', '127.0.0.1'] }),
     BOB,
-    /^not member fd42: its certificate names DNS:www\.example, IP Address:127\.0\.0\.1, expected bob\.members\.example; give that peer/,
+    /^the caller cannot be member fd42: its certificate names DNS:www\.example, IP Address:127\.0\.0\.1, expected bob\.members\.example; give that peer/,
   ],
   [
     'of another member',
@@ -260,7 +260,7 @@ const impostors: readonly (readonly [string, () => Pair, bigint, RegExp])[] = [
     'that names the member and is only valid for clients',
     () => issue('client-only', { hosts: ['127.0.0.1'], usages: ['client'] }),
     ALICE,
-    /^not member 8e9e: its certificate is only valid for clients, expected the extended key usage serverAuth; give that peer/,
+    /^the caller cannot be member 8e9e: its certificate is only valid for clients, expected the extended key usage serverAuth; give that peer/,
   ],
   [
     'of a member with an unknown id',

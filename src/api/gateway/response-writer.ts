@@ -21,7 +21,7 @@ interface QueuedMessage {
 export class ResponseWriter {
   /** Called when all queued messages have been sent. */
   onDrain: (() => void) | null = null;
-  readonly #queue = new Fifo<QueuedMessage>();
+  #queue = new Fifo<QueuedMessage>();
   /** The bytes charged for messages that have not been sent completely. */
   #unsentBytes = 0;
   #isWriting = false;
@@ -35,7 +35,11 @@ export class ResponseWriter {
     private readonly response: ServerResponse,
     private readonly memory: ConnectionMemory,
     private readonly onError: (error: Error) => void,
-  ) {}
+  ) {
+    // The memory budget stops counting the messages of a closed connection, but a task that waits
+    // for its turn can keep this object alive.
+    response.once('close', () => (this.#queue = new Fifo()));
+  }
 
   /**
    * Queues a message for sending.

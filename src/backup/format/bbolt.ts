@@ -188,7 +188,7 @@ export class BboltFile {
         throw damaged(`it refers to page ${id}, but has only ${pageCount} pages`);
       }
       const first = this.#read(id * pageBytes, pageBytes);
-      if (pageNumber(first, 0) !== id) throw damaged(`page ${id} has a different id`);
+      if (pageNumber(first, 0) !== id) throw damaged(`page ${id} has the wrong id in its header`);
       const more = first.readUInt32LE(12);
       if (id + more >= pageCount) {
         throw damaged(

@@ -61,7 +61,7 @@ export async function openBackupStore(
         if (!isEncrypted && !mayBePlain) {
           throw new ConfigError(
             `${location} is not encrypted, although --backup-key-file is set; ` +
-              'remove the file unless you trust it. To use the file, make sure that its name ' +
+              'if you do not trust this backup, remove it. To use it, make sure that its name ' +
               'ends with .db, and specify its full path instead of its folder',
           );
         }

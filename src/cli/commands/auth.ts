@@ -88,7 +88,7 @@ export const accessCommands: readonly Command[] = [
   request({
     usage: 'user get <user name>',
     description: 'Gets the roles of a user',
-    flags: { detail: toggle('show the permissions of each role, with -w simple') },
+    flags: { detail: toggle('show the permissions of each role; applies only to -w simple') },
     examples: ['raftkv user get alice --detail'],
     method: AuthService.UserGet,
     request: ({ args: [name = ''] }) => ({ name }),

@@ -224,8 +224,8 @@ async function reportFirstBackup(client: Client, revision: number | null, signal
     await clock.sleep(BACKUP_POLL_MS, signal);
   }
   note(
-    'warning: until `raftkv status` shows a good backup, a cluster that loses all its disks ' +
-      'would recover the data from before this restore',
+    'warning: if the cluster loses all its disks before `raftkv status` shows a good backup, ' +
+      'it will revert to the data that it had before this restore',
   );
 }
 

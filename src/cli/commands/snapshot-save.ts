@@ -49,7 +49,9 @@ export const save = defineCommand({
     if (dataDir === '' && walDir !== '') throw badArguments('--wal-dir needs --data-dir');
     if (path === '-') {
       if (dataDir !== '' || keyPath !== '') {
-        throw badArguments(`${dataDir ? '--data-dir' : '--backup-key-file'} needs a file, not -`);
+        throw badArguments(
+          `${dataDir ? '--data-dir' : '--backup-key-file'} cannot be used when saving to stdout`,
+        );
       }
       return asTransfer(globals, saveToStdout(globals));
     }

@@ -178,8 +178,8 @@ export async function* followKey(key: Bytes, signal: AbortSignal): AsyncGenerato
 }
 
 /**
- * How long to watch for the past versions of a deleted key. The revision of the deletion is
- * unknown, so the console cannot tell when the watch has delivered all events.
+ * The time limit for the watch that reads the history of a deleted key. The revision of the
+ * deletion is unknown, so the console cannot tell when the watch has delivered all events.
  */
 const LAST_EVENT_MS = 1_000;
 

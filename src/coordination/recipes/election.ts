@@ -57,7 +57,7 @@ export async function lead(
       const isAborted = isAbort(thrown, term.signal);
       if (!lock.lease.signal.aborted && !(isCancelled() && isAborted)) throw thrown;
       const err = asError(thrown);
-      if (!isAborted) context.logger.warn({ ...subject, err }, 'a former leader has failed');
+      if (!isAborted) context.logger.warn({ ...subject, err }, "a former leader's work has failed");
     } finally {
       // Releasing the lock also ends the term.
       await lock.release();

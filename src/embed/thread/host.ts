@@ -215,6 +215,6 @@ async function explainOldFiles(
     'or stop all replicas and delete this directory to discard the data';
   logger.warn(
     { dataDir, remedy },
-    'restarted with data from an earlier run, but the cluster of that run has no leader',
+    'restarted with data from an earlier run, but the cluster has no leader',
   );
 }

@@ -164,8 +164,9 @@ export class MemberIdentity implements ClusterIdentity {
   }
 
   /**
-   * Whether a connection to a peer may be used. Call this only if the peer belongs to the cluster,
-   * because the peer can stop this member by claiming to know a later incarnation of this member.
+   * Whether a connection to a peer may be used. This method trusts the peer: a peer that claims to
+   * know a later incarnation of this member can make this member stop. The caller must therefore
+   * check first that the peer belongs to the cluster.
    */
   accepts(peer: PeerCredentials): boolean {
     const { consensus, logger } = this.context;

@@ -313,10 +313,11 @@ export class Queries {
       const result = read && stepped(read, done);
       if (!read || result === undefined) return;
       if (result && budget.hasRoom(result.body.length)) return done(null, result);
-      const { longLists } = this.context.admission.lanes;
-      if (!result && longLists.canStart(budget.owner) && budget.hasRoom(Infinity)) {
-        const start = (ticket: Ticket): void => this.#stepThrough(read, budget, done, ticket);
-        return longLists.enter(call, 1, this.context.clock.now(), start, done);
+      if (!result && budget.hasRoom(Infinity)) {
+        // An open read holds back compaction, so it must not wait in the queue.
+        const { admission, clock } = this.context;
+        const ticket = admission.lanes.longLists.tryEnter(call, 1, clock.now());
+        if (ticket) return this.#stepThrough(read, budget, done, ticket);
       }
       read.close();
       if (result) budget.whenRoom(() => this.#begin(call, workClass, done, open));

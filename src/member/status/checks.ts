@@ -246,7 +246,7 @@ function* discovery({ members, reports }: Cluster): Generator<Finding> {
     const risk = 'after a loss of all data, automatic restore would fail';
     yield finding(
       'DISCOVERY_GAP',
-      `${risk}, because of --join at ${listNames(group)}: ${gap}`,
+      `${risk}, because of a --join address of ${listNames(group)}: ${gap}`,
       group,
     );
   }

@@ -40,7 +40,7 @@ const FINDINGS = {
   ],
 
   SECOND_CLUSTER: ['error', 'cluster', 'see docs/how-to/self-managed.md, "A second cluster"'],
-  SEVERAL_LEADERS: ['error', 'cluster', `if this lasts, ${DIVERGENCE}`],
+  SEVERAL_LEADERS: ['error', 'cluster', `if this persists, ${DIVERGENCE}`],
   VERSIONS_DIFFER: [
     'warning',
     'versions',

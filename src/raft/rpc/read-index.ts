@@ -114,7 +114,7 @@ function addForwardedRead(raft: Raft, args: ReadIndexArgs, done: ReadIndexDone):
 /**
  * Whether a ReadIndex request from `origin` in the current term can be answered without a
  * confirmation round. That is the case if `origin` and this leader form a majority, as they do
- * among three voters.
+ * in a cluster with three voters.
  *
  * Both members were in this term after the reads began: `origin` when it sent the request, and this
  * leader now. A leader of a later term needs the vote of one of them, so no such leader existed

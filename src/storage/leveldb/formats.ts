@@ -170,12 +170,14 @@ function* readBlock(
     const sharedBytes = entries.readNumber();
     const ownBytes = entries.readNumber();
     const valueBytes = entries.readNumber();
-    if (sharedBytes > (isRestart ? 0 : key.length)) throw new RangeError('a key shares too much');
+    if (sharedBytes > (isRestart ? 0 : key.length)) {
+      throw new RangeError('a key in a table block has an invalid shared prefix length');
+    }
     key = Buffer.concat([key.subarray(0, sharedBytes), entries.readBytes(ownBytes)]);
-    if (key.length < VERSION_BYTES) throw new RangeError('a key is too short');
+    if (key.length < VERSION_BYTES) throw new RangeError('a key has a truncated version suffix');
     yield { key, value: entries.readBytes(valueBytes) };
   }
   if (entries.at !== entriesEnd || restartAt !== countAt) {
-    throw new RangeError('the entries do not match the layout of their block');
+    throw new RangeError('the entries of a table block do not match its size or restart points');
   }
 }

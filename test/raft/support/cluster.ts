@@ -13,7 +13,7 @@ const MAX_DELIVERIES = 20_000;
 const MAX_SETTLE_MS = 30_000;
 
 /** A cluster with a simulated network and clock. Nothing happens until a test calls a method. */
-export class Cluster {
+export class RaftCluster {
   readonly all: Member[] = [];
   #violation: Error | null = null;
   readonly #onViolation = (violation: Error) => (this.#violation ??= violation);

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { changeConfiguration } from '../../../src/raft/membership.js';
 import type { Configuration } from '../../../src/raft/messages.js';
-import type { Cluster } from './cluster.js';
+import type { RaftCluster } from './cluster.js';
 import { describeLog, describeMember, describeMessage, select, selector } from './describe.js';
 import type { Member } from './member.js';
 import type { Message } from './network.js';
@@ -9,7 +9,7 @@ import { EMPTY_STATE } from './toy-machine.js';
 
 /** A line of a scenario. scenarios/README.md describes the commands. */
 interface Scene {
-  readonly cluster: Cluster;
+  readonly cluster: RaftCluster;
   /** The arguments, apart from those of the form `name=value`. */
   readonly words: string[];
   readonly settings: URLSearchParams;
@@ -23,7 +23,7 @@ type Command = (scene: Scene) => unknown;
 const TIMEOUT_MS = 60_000;
 
 /** The named members, or all. */
-function findMembers(cluster: Cluster, names: string[]): Member[] {
+function findMembers(cluster: RaftCluster, names: string[]): Member[] {
   return names.length > 0 ? names.map((name) => cluster.member(name)) : cluster.all;
 }
 
@@ -45,7 +45,7 @@ function one(run: (member: Member, scene: Scene) => unknown): Command {
 }
 
 /** A command for the selected messages. There must be some. */
-function eachMessage(run: (message: Message, cluster: Cluster) => unknown): Command {
+function eachMessage(run: (message: Message, cluster: RaftCluster) => unknown): Command {
   return async ({ cluster, words }) => {
     const messages = select(cluster, words);
     assert.ok(messages.length > 0, 'there is no such message');

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { decodeArgs, decodeReply, type Rpcs } from '../../../src/transport/messages.js';
-import type { Cluster } from './cluster.js';
+import type { RaftCluster } from './cluster.js';
 import type { Member } from './member.js';
 import type { Message } from './network.js';
 
@@ -15,7 +15,7 @@ export function kindOf({ rpc, call: { args } }: Message): string {
 }
 
 /** A test for messages, from words such as `n1->n2 append reply`, `*->n3` or `vote prevote`. */
-export function selector(cluster: Cluster, words: string[]): (message: Message) => boolean {
+export function selector(cluster: RaftCluster, words: string[]): (message: Message) => boolean {
   const kinds = words.filter((word) => KINDS.test(word));
   const conditions = words.map((word): ((message: Message) => boolean) => {
     if (kinds.includes(word)) return (message) => kinds.includes(kindOf(message));
@@ -29,7 +29,7 @@ export function selector(cluster: Cluster, words: string[]): (message: Message) 
 /**
  * The matching messages in transit, or one of them if the words end with `first`, `last` or `#2`.
  */
-export function select(cluster: Cluster, words: string[]): Message[] {
+export function select(cluster: RaftCluster, words: string[]): Message[] {
   const position = { first: 0, '#2': 1, last: -1 }[words.at(-1) ?? ''];
   if (position === undefined) return cluster.network.messages.filter(selector(cluster, words));
   return select(cluster, words.slice(0, -1)).splice(position, 1);
@@ -95,7 +95,11 @@ export function describeMessage(message: Message): string {
 }
 
 /** Describes a member, such as `n1: leader term=5 commit=6`, with these fields in their order. */
-export function describeMember(cluster: Cluster, { name, raft, clock }: Member, fields: string[]) {
+export function describeMember(
+  cluster: RaftCluster,
+  { name, raft, clock }: Member,
+  fields: string[],
+) {
   if (!raft) return `${name}: down`;
   if (raft.stopped) return `${name}: stopped`;
   const { log, commitIndex } = raft;

@@ -1,6 +1,6 @@
 import type { AppendEntriesArgs, RequestVoteArgs } from '../../../src/raft/messages.js';
 import { defaultRaftOptions } from '../../../src/raft/options.js';
-import { Cluster } from './cluster.js';
+import { RaftCluster } from './cluster.js';
 import { paperEntry } from './member.js';
 
 // What the tests of the paper's rules share: members with drawn logs, and messages with defaults.
@@ -10,7 +10,7 @@ export const T = defaultRaftOptions.electionTimeoutMs;
 
 /** Members with logs drawn as in the paper, one term per index. */
 export async function clusterWith(logs: Record<string, number[]>, options = {}) {
-  const cluster = new Cluster(Object.keys(logs), { preVote: false, ...options });
+  const cluster = new RaftCluster(Object.keys(logs), { preVote: false, ...options });
   for (const [name, terms] of Object.entries(logs)) cluster.member(name).drawLog(terms);
   await cluster.start();
   return cluster;

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { Cluster } from './cluster.js';
+import { RaftCluster } from './cluster.js';
 import { COMMANDS, PREPARATIONS } from './commands.js';
 
 const RULE = '----';
@@ -34,7 +34,7 @@ export async function runScenario(text: string): Promise<string> {
 /** Prepares the members until the first command that needs them running, and then starts them. */
 class Stage {
   readonly output: string[] = [];
-  #cluster = new Cluster([]);
+  #cluster = new RaftCluster([]);
   #hasStarted = false;
 
   async run(name: string, words: string[]): Promise<void> {
@@ -43,7 +43,7 @@ class Stage {
         .join()
         .split(',+,')
         .map((names) => names.split(','));
-      this.#cluster = new Cluster(voters, {}, joiners);
+      this.#cluster = new RaftCluster(voters, {}, joiners);
       this.#hasStarted = false;
       return;
     }

@@ -46,7 +46,7 @@ export class MemberProcess extends Machine {
     readonly replica: Replica,
     readonly id: bigint,
     /** A repair changes it. */
-    public cluster: Cluster,
+    public cluster: BootstrappedCluster,
   ) {
     super(replica.index, `${replica.name}/${id.toString(16).slice(0, 4)}`);
     this.condition = new Condition(world.scheduler);
@@ -71,7 +71,7 @@ export class MemberProcess extends Machine {
 }
 
 /** A cluster that a replica has bootstrapped. Until it commits an entry, it is only an attempt. */
-export class Cluster {
+export class BootstrappedCluster {
   readonly id: bigint;
   readonly invariants: Invariants;
   readonly oracle: Oracle;
@@ -84,8 +84,8 @@ export class Cluster {
   /** The revision of the backup that it was restored from, or 0 if it began empty. */
   backupRevision = 0;
   /** The cluster that a repair has replaced by this one, and the reverse. */
-  parent: Cluster | null = null;
-  child: Cluster | null = null;
+  parent: BootstrappedCluster | null = null;
+  child: BootstrappedCluster | null = null;
   checkedChanges = 0;
   elections = 0;
 
@@ -103,7 +103,7 @@ export class Cluster {
     return this.backupRevision === 0 ? 0 : FIRST_ENTRY.index;
   }
 
-  get latestDescendant(): Cluster {
+  get latestDescendant(): BootstrappedCluster {
     return this.child?.latestDescendant ?? this;
   }
 
@@ -148,14 +148,14 @@ export class Cluster {
  */
 export class Clusters {
   /** The clusters that have committed an entry, in the order of their first commits. */
-  readonly established: Cluster[] = [];
-  readonly #all = new Map<bigint, Cluster>();
+  readonly established: BootstrappedCluster[] = [];
+  readonly #all = new Map<bigint, BootstrappedCluster>();
   readonly #sights = new Map<Replica, Sight>();
 
   constructor(private readonly world: World) {}
 
   /** The clusters of which a replica has entries. No replica abandons them. */
-  get withData(): Cluster[] {
+  get withData(): BootstrappedCluster[] {
     return [...this.#all.values()].filter(({ remaining, firstIndex }) =>
       remaining.some(({ disk }) => disk.lastIndex > firstIndex),
     );
@@ -167,8 +167,9 @@ export class Clusters {
   }
 
   /** Called when a replica has bootstrapped or joined a cluster. */
-  enter(replica: Replica, identity: NewIdentity): Cluster {
-    const cluster = this.#all.get(identity.clusterId) ?? new Cluster(this.world, identity);
+  enter(replica: Replica, identity: NewIdentity): BootstrappedCluster {
+    const cluster =
+      this.#all.get(identity.clusterId) ?? new BootstrappedCluster(this.world, identity);
     this.#all.set(identity.clusterId, cluster);
     if (identity.initialMembers.length > 0 && this.world.checksConsensus) {
       const hasSeenOther = [...replica.seenClusters].some((id) => id !== identity.clusterId);
@@ -196,7 +197,12 @@ export class Clusters {
     const { memberId, clusterId, revision: firstRevision } = member;
     const { cluster: parent, beforeRepair } = process;
     const members = { initialMembers: member.members(), joinedMembers: [] };
-    const child = new Cluster(this.world, { memberId, clusterId, firstRevision, ...members });
+    const child = new BootstrappedCluster(this.world, {
+      memberId,
+      clusterId,
+      firstRevision,
+      ...members,
+    });
     child.oracle.inherit(parent.oracle, beforeRepair!.revision, beforeRepair!.entries);
     [child.parent, parent.child, process.cluster] = [parent, child, child];
     parent.processes.delete(memberId);
@@ -233,7 +239,7 @@ export class Clusters {
    * A second cluster (split brain) is acceptable only if discovery has hidden the first one from
    * its initial members, or if all data of the first one are gone.
    */
-  #checkBootstrap(cluster: Cluster, earlier: Cluster): void {
+  #checkBootstrap(cluster: BootstrappedCluster, earlier: BootstrappedCluster): void {
     const { remaining } = earlier;
     for (const [replica, sight] of cluster.initialMembers) {
       for (const [other, processThen] of sight) {

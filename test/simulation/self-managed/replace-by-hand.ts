@@ -1,6 +1,6 @@
 import type { ChangeOfOne, MemberRecord } from '../../../src/kv/members.js';
 import { request } from './clients.js';
-import type { Cluster } from './clusters.js';
+import type { BootstrappedCluster } from './clusters.js';
 import type { Replica } from './replica.js';
 import type { World } from './world.js';
 
@@ -10,7 +10,10 @@ import type { World } from './world.js';
  *
  * It never stops a member. So the members of a former timeline must end by themselves.
  */
-export async function replaceByHand(world: World, latest: () => Cluster): Promise<void> {
+export async function replaceByHand(
+  world: World,
+  latest: () => BootstrappedCluster,
+): Promise<void> {
   const random = world.random.fork('replacements');
   for (; world.phase !== 'ending'; await world.sleep(100)) {
     const leader = world.replicas.find(
@@ -26,7 +29,7 @@ export async function replaceByHand(world: World, latest: () => Cluster): Promis
 function nextChange(
   { addresses, replicas }: World,
   members: readonly MemberRecord[],
-  cluster: Cluster,
+  cluster: BootstrappedCluster,
   newId: bigint,
 ): ChangeOfOne | null {
   const replicaOf = ({ peerURLs: [url = ''] }: MemberRecord) => addresses.at(url) as Replica;

@@ -1,7 +1,7 @@
 import type { SeededRandom } from '../../../src/testing/simulation/random.js';
 import { assertInvariant } from '../violation.js';
 import { request, runClient } from './clients.js';
-import type { Cluster } from './clusters.js';
+import type { BootstrappedCluster } from './clusters.js';
 import { startFaults } from './faults.js';
 import { calm, drawProfile, type Profile } from './profile.js';
 import { replaceByHand } from './replace-by-hand.js';
@@ -56,7 +56,7 @@ export async function runRepairSeed(options: WorldOptions): Promise<void> {
   world.addresses.faults = { ...profile.discovery, failure: 0 };
   await world.untilReady();
   world.addresses.faults = profile.discovery;
-  const latest = (): Cluster => clusters.established[0]!.latestDescendant;
+  const latest = (): BootstrappedCluster => clusters.established[0]!.latestDescendant;
   // As in etcd, empty static members that are cut off would otherwise bootstrap a second cluster.
   for (const replica of replicas) replica.clusterState = 'existing';
   if (profile.isStatic) void world.spawn(replaceByHand(world, latest));
@@ -86,7 +86,7 @@ export async function runRepairSeed(options: WorldOptions): Promise<void> {
 }
 
 /** Takes away a majority of the voters, in every third seed while their votes move. */
-async function causeDisaster(world: World, latest: () => Cluster): Promise<void> {
+async function causeDisaster(world: World, latest: () => BootstrappedCluster): Promise<void> {
   const { random, links, replicas, scheduler } = world;
   const hasVote = ({ process }: Replica) =>
     latest().configuration.voters.includes(process?.id ?? 0n);
@@ -113,7 +113,7 @@ async function causeDisaster(world: World, latest: () => Cluster): Promise<void>
 }
 
 /** Knows the last timeline, and waits for the outcome of a repair before it begins another one. */
-async function runOperator(world: World, latest: () => Cluster): Promise<void> {
+async function runOperator(world: World, latest: () => BootstrappedCluster): Promise<void> {
   const random = world.random.fork('operator');
   let repairing: Replica | undefined;
   for (; world.phase !== 'ending'; await world.sleep(random.exponential(300))) {

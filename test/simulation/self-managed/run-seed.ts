@@ -1,7 +1,7 @@
 import { Member } from '../../../src/member/member.js';
 import { assertInvariant } from '../violation.js';
 import { runClient, writeAndRead } from './clients.js';
-import type { Cluster } from './clusters.js';
+import type { BootstrappedCluster } from './clusters.js';
 import { runDeploys } from './deploys.js';
 import { startFaults } from './faults.js';
 import { runOutage } from './outage.js';
@@ -100,7 +100,7 @@ export async function recovers(world: World): Promise<boolean> {
 }
 
 /** Null if the right number of voters runs, and no swap would spread them better over the zones. */
-function flawOfVoters(world: World, { configuration }: Cluster): string | null {
+function flawOfVoters(world: World, { configuration }: BootstrappedCluster): string | null {
   const { replicas, leader, askedVoters, misconfigured, profile } = world;
   const { voters, outgoingVoters } = configuration;
   const settings = leader?.serving && Member.inspect(leader.serving).context.kv().settings;
