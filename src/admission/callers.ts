@@ -56,7 +56,7 @@ export class CallerTree {
   /** Adds `amount` to this node and its ancestors. The amount may be negative. */
   add(amount: number): void {
     this.amount += amount;
-    this.whole?.add(amount);
+    for (let node = this.whole; node; node = node.whole) node.amount += amount;
   }
 
   /** Subtracts an amount, and removes this node if it is then empty. */

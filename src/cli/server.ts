@@ -17,6 +17,7 @@ import { IS_WINDOWS } from '../lib/files.js';
 import { formatId } from '../lib/ids.js';
 import { STOP_MARGIN_MS } from '../lib/limits.js';
 import type { Logger } from '../lib/logger.js';
+import { keepNextTickFast } from '../lib/next-tick.js';
 import { COMMIT, VERSION, versionText } from '../lib/version.js';
 import { checkBeforeStart } from '../server/data-directory.js';
 import type { Server } from '../server/server.js';
@@ -74,6 +75,7 @@ export async function runServer(readFlags: () => serverFlags.FlagTexts): Promise
   process.on('SIGHUP', () => undefined);
   releaseOutputFilesAtExit();
   tuneMalloc();
+  keepNextTickFast();
   try {
     const gathered = await gatherOptions(readFlags(), process.env);
     const discovered = await withDiscovered(gathered, hasData);

@@ -433,7 +433,8 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
     if (!chunk) return;
     const { bytes } = chunk;
     this.receivedAt = chunk.receivedAt;
-    this.unreadMs = this.#isReadingAtOnce ? 0 : performance.now() - chunk.receivedAt;
+    // Each call stores this time. V8 needs no allocation for it if it is a whole number.
+    this.unreadMs = this.#isReadingAtOnce ? 0 : Math.floor(performance.now() - chunk.receivedAt);
     this.#unreadBytes -= bytes.length;
     const readBytes = this.#frames.push(bytes, this.memory.budget.scheduler);
     if (readBytes < bytes.length) {

@@ -1,5 +1,6 @@
 /* The entry point of the worker thread. The thread is started by member-thread.ts. */
 import { type MessagePort, parentPort, workerData } from 'node:worker_threads';
+import { keepNextTickFast } from '../../lib/next-tick.js';
 import { packError, unpackError } from '../errors.js';
 import type { FromThread, ThreadData, ToThread } from '../protocol.js';
 import { hostMember } from './host.js';
@@ -12,6 +13,8 @@ const send = (message: FromThread): void => port.postMessage(message);
 // The application's heap flags apply to all threads of the process. Copy them into this thread's
 // `execArgv`, where the server looks for them to compute its memory limits.
 process.execArgv.push(...heapFlags);
+
+keepNextTickFast();
 
 const logs = new LogSender((line) => send({ kind: 'log', line }));
 const stop = new AbortController();
