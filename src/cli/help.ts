@@ -67,18 +67,18 @@ function newScreen(argv: readonly string[] = []) {
  * @param moreFlags additional flags to list after the command's own flags. Each must have a
  *   `group`, which is the heading that it is listed under
  */
-export function commandHelp(
+export async function commandHelp(
   { usage, description, flags = {}, examples }: Command,
   moreFlags: Record<string, Options> = {},
 ): Promise<string> {
-  return newScreen()
+  const help = await newScreen()
     .usage(`raftkv ${usage}\n\n${description}`)
     .options(flags)
     .group(Object.keys(flags), 'Flags:')
     .options(moreFlags)
-    .example(examples.map((example) => example.split(/ +# /) as [string, string?]))
-    .epilogue(GLOBAL_FLAGS_HINT)
     .getHelp();
+  // yargs would wrap a long example, which could then not be copied into a shell.
+  return `${help.trimEnd()}\n\nExamples:\n  ${examples.join('\n  ')}\n\n${GLOBAL_FLAGS_HINT}`;
 }
 
 function summarize({ description }: Command): string {

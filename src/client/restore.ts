@@ -32,7 +32,9 @@ export interface ClusterRestore {
   readonly id: bigint;
   /** The name of the backup, for the audit log. */
   readonly backup: string;
-  /** The timeline id that appears in the backup's name. Only scheduled backups have one. */
+  /**
+   * The timeline id that appears in the backup's name. Absent if raftkv did not choose the name.
+   */
   readonly backupTimelineId?: bigint | undefined;
   readonly sizeBytes: number;
   /** Reads PART_BYTES bytes of the backup, starting at `offset`. The last part may be shorter. */

@@ -51,7 +51,10 @@ export interface Given {
 export interface Kind<T> {
   /** Describes the expected value in the help, such as `path`. Choices are separated by `|`. */
   readonly label: string;
-  /** @param option the name of the option, for error messages. @throws ConfigError */
+  /**
+   * @param option the name of the option, for error messages
+   * @throws ConfigError
+   */
   readonly parse: (text: string, option: string) => T;
 }
 

@@ -54,7 +54,10 @@ interface Option<Value = unknown> extends Required<Definition> {
   readonly key: OptionKey;
   /** The heading under which the help lists this option. */
   readonly group: string;
-  /** @param place where the text comes from, for error messages. @throws ConfigError */
+  /**
+   * @param place where the text comes from, for error messages
+   * @throws ConfigError
+   */
   readonly read: (text: string | undefined, place: string) => Value;
 }
 

@@ -86,7 +86,8 @@ const REQUEST_TXN = fieldTag(4, DELIMITED);
  * Counts the operations of an encoded transaction before it is decoded. Without this check,
  * decoding one request could fill the heap with 700,000 objects and block the event loop.
  *
- * @throws KvError KV_TOO_MANY_OPERATIONS. @throws MalformedMessageError
+ * @throws KvError KV_TOO_MANY_OPERATIONS
+ * @throws MalformedMessageError
  */
 export function checkEncodedTxn(encoded: Uint8Array, maxOps: number): void {
   const limit = NESTED_OPS_FACTOR * maxOps;

@@ -367,7 +367,8 @@ export class KvStateMachine {
   }
 
   /**
-   * @param revision 0 means the current revision. @throws KvError KV_COMPACTED, KV_FUTURE_REVISION
+   * @param revision 0 means the current revision
+   * @throws KvError KV_COMPACTED, KV_FUTURE_REVISION
    */
   hashKV(revision: number): KeySpaceHash {
     const read = this.openHash(revision);

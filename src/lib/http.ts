@@ -23,8 +23,8 @@ export interface HttpRequest {
   /** An HTTP proxy. The URL may contain a user and a password. */
   readonly proxy?: URL | undefined;
   /**
-   * The TLS settings for https. By default, the system's certificate authorities are trusted and no
-   * client certificate is sent.
+   * The TLS settings for https. By default, the trust store of Node.js is used and no client
+   * certificate is sent.
    */
   readonly secureContext?: SecureContext;
   readonly rejectUnauthorized?: boolean;

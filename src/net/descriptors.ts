@@ -25,8 +25,8 @@ const SMALL_PART = 1 / 16;
  * How many connections each kind of port may have. Connections must not use up all file
  * descriptors, because the member stops if a database cannot open a file.
  *
- * The descriptors that remain for databases, logs and outgoing connections number at least 312, or
- * a quarter of the total if that is less.
+ * These limits leave at least 312 descriptors (or a quarter of the total, if that is fewer) for
+ * databases, logs and outgoing connections.
  */
 export function connectionLimitsOfProcess() {
   const descriptors = descriptorLimit();

@@ -29,8 +29,8 @@ const UNUSABLE_FAMILY: readonly unknown[] = ['ENETUNREACH', 'EADDRNOTAVAIL', 'EA
 /** How a member proves its identity to its peers. */
 export interface PeerSecurity {
   /**
-   * The TLS settings for https URLs. If they are absent, the system's certificate authorities are
-   * trusted, as in etcd.
+   * The TLS settings for https URLs. If they are absent, the default certificate authorities of
+   * Node.js are trusted, as in etcd.
    */
   readonly tls?: ClientTls | null | undefined;
   readonly secret?: PeerSecret | null | undefined;

@@ -65,8 +65,8 @@ export class Passwords {
   readonly #bcrypt = new Bcrypt();
   /**
    * A cache of the passwords that have been verified as correct. Each key is a digest of the
-   * password and its bcrypt hash. Without this cache, it would take minutes for thousands of
-   * clients to log in again after a member restarts.
+   * password and its bcrypt hash. When thousands of clients log in as the same user, only the first
+   * logins need to run bcrypt. Running it for all of them would take minutes.
    */
   readonly #verified = new LRUCache<string, true>({ max: MAX_VERIFIED });
   readonly #secret = randomBytes(32);

@@ -326,7 +326,7 @@ class Subscription implements WatchListener, SentWatch {
   readonly prevKv: boolean;
   readonly fragment: boolean;
   readonly progressNotify: boolean;
-  /** Whether the watch has had events since the last progress notification. */
+  /** Whether the watch has had events in the current progress interval. */
   hadEvents = false;
   isCompacted = false;
   /**

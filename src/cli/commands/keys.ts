@@ -105,7 +105,7 @@ const get = defineCommand({
   description: 'Gets the key or a range of keys',
   flags: {
     ...getFlags,
-    stream: toggle('has no effect, because large ranges are always read in parts'),
+    stream: toggle('has no effect; by default, large ranges are already read in parts'),
     'must-exist': toggle('exit with code 1 when no key matches'),
   },
   examples: [

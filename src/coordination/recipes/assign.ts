@@ -461,8 +461,8 @@ class ItemOwner {
   }
 
   /**
-   * Runs the work of an item. If the work returns, the replica keeps the item. This method
-   * therefore does not resolve until the item's `stop` signal has fired.
+   * Runs the work of an item. The replica keeps the item even after the work has returned, so this
+   * method does not resolve until the item's `stop` signal has fired.
    * @param earlier the work on the same item that began under an earlier lease, if that work is
    *   still running. The new work starts after this promise has resolved
    */

@@ -125,7 +125,7 @@ export class Checkpoints {
     const maxUnrecordedMs = Math.min(
       MAX_UNRECORDED_INTERVALS * this.#intervalMs,
       // Clients renew after a third of the TTL, so a lease that is renewed regularly never reaches
-      // this threshold and gets no checkpoint.
+      // this threshold.
       ttlMs / 2,
       // A new leader takes checkpoints more often, because the next election may follow soon.
       (now - this.#termBegunAt) / 4,

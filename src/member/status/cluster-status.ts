@@ -35,7 +35,7 @@ export class StatusReporter {
   describeBackups: (() => BackupStatus) | undefined;
   /** Set by runMajorityCheck while this member has no leader and reaches too few voters. */
   isMajorityLost = false;
-  /** The number of cluster repairs that this member is about to begin. */
+  /** The number of repair requests that this member is checking or has accepted. */
   ownRepairs = 0;
   readonly #startedAt: number;
   #recentHealth: Promise<ClusterHealth | undefined> | null = null;
