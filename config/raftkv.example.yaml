@@ -193,7 +193,7 @@
 # Interval at which the leader compares all data across the members, such as 12h. If the data differs, the leader raises the CORRUPT alarm. 0s disables the check.
 # corrupt-check-time: 0s
 
-# After each compaction, let the leader compare the data that the members have kept. Must be the same on all members.
+# Make the leader periodically compare the data that the members kept after compaction. Set this option to the same value on all members.
 # compact-hash-check-enabled: false
 
 # Interval between comparisons when --compact-hash-check-enabled is set.

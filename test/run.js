@@ -41,6 +41,7 @@ const NIGHTLY = [
   'cluster/second-cluster.slow.test.ts',
   'simulation/self-managed/mutations.slow.test.ts',
   'simulation/self-managed/mistakes.slow.test.ts',
+  'simulation/self-managed/seeds.slow.test.ts',
   'names',
   'cluster/majority.slow.test.ts',
   'cluster/damaged-log.slow.test.ts',

@@ -33,8 +33,8 @@ export const CAPACITIES = {
 } as const;
 
 /**
- * The target for the latency that load adds to a request. If the added latency exceeds this target,
- * new requests wait in the queue.
+ * The acceptable increase in a request's latency under load. If the latency increases by more, new
+ * requests wait in the queue.
  */
 const TARGET_DELAY_MS = 500;
 /** The window of a lane, which limits the weight in flight, does not shrink below this value. */
@@ -50,8 +50,8 @@ const RESERVE_FACTOR = 4 / 3;
  */
 const SHEDDING_MS = 1_000;
 /**
- * How long a request may wait to be read from its connection without any risk of being refused for
- * the delay. After this time, the member refuses the request in either of two cases:
+ * If a request has waited longer than this to be read from its connection, the member refuses it in
+ * either of two cases:
  *
  * - The member is shedding load, and many other requests of the connection are waiting too.
  * - The request has waited for more than half of its own timeout, or more than half of the member's
@@ -285,15 +285,15 @@ class Lane {
       this.#waiters.delete(id);
       fail(error);
     }
-    // If all requests in the window were lost, none of them will complete and free the window.
-    // Start another request, whose completion acknowledges the lost ones.
+    // If all requests in flight were lost, the window would stay full forever. So start one more
+    // request. When it succeeds, all earlier requests stop counting against the window.
     if (Math.max(this.#inFlight, this.running.amount) < this.capacity) this.#startNext(now);
   }
 
   /**
-   * Returns how long a request may wait. Normally it may wait until its own deadline, but no longer
-   * than the member's request timeout, so that the client tries another member. As an exception, a
-   * range read with a deadline may always wait until that deadline.
+   * Returns how long a request may wait. A range read that has a deadline may wait until that
+   * deadline. For all other requests, the member's request timeout also limits the wait, so that
+   * the client gets an error in time to try another member.
    */
   #timeLeft({ remainingMs = Infinity }: AdmittedCall): number {
     const { lanes, options } = this.admission;

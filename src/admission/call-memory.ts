@@ -5,7 +5,7 @@ import { type ConnectionMemory, SMALL_RESPONSE_BYTES } from './memory-budget.js'
 /** What CallMemory needs from the call's connection. */
 export interface ChargedConnection {
   readonly memory: ConnectionMemory;
-  /** Whether a read request may begin or continue, given that its reply has this size. */
+  /** Whether there is room for a reply of this size. If not, the read request has to wait. */
   hasRoom(bytes: number): boolean;
   onAuthenticated(user: string): void;
 }

@@ -81,8 +81,8 @@ class Group extends CallerTree {
  * If the slots for authenticated connections are full when the new connection authenticates, one
  * connection must be closed:
  *
- * - The budget first picks a user, normally the one who is logging in. It picks the user with the
- *   most connections instead if that user has more than twice as many.
+ * - The budget first picks a user, normally the one who is logging in. But if another user has more
+ *   than twice as many connections, it picks the user with the most.
  * - It closes an idle connection of the picked user, if it finds one.
  * - Otherwise it closes a busy connection, provided that the busy connection's user or host has
  *   more than twice as many connections as the new connection's user or host.
@@ -135,9 +135,9 @@ export class ConnectionBudget {
   }
 
   /**
-   * Chooses a connection to close. Connections that have just arrived are the last choice, so that
-   * clients that connect at the same time do not replace each other. This protection ends when
-   * unauthenticated connections occupy more than half of all slots.
+   * Chooses a connection to close. New connections are closed last, so that they have time to
+   * authenticate. This protection ends when unauthenticated connections occupy more than half of
+   * all slots.
    */
   #unused(): Place | undefined {
     const oldest = this.#unauthenticated.first;

@@ -36,8 +36,8 @@ const LOGIN_PART = 1 / 64;
  */
 const MAX_CONNECTION_PART = 5 / 8;
 /**
- * While the data that a client has not read yet exceeds this fraction of the budget, the member
- * sends that client no further replies or events.
+ * The member stops sending replies and events to a client while the client's unread responses
+ * exceed this fraction of the budget.
  */
 const UNREAD_PART = 1 / 16;
 /**
@@ -47,8 +47,8 @@ const UNREAD_PART = 1 / 16;
 const READ_AHEAD_PART = 1 / 32;
 
 /**
- * A client may stop reading for this long while other clients wait for the memory that its unread
- * responses occupy.
+ * How long a client may go without reading its responses while other clients are waiting for the
+ * memory that these responses occupy.
  */
 const READ_GRACE_MS = 3_000;
 /**
@@ -119,9 +119,9 @@ interface Waiter {
  * that has stopped reading its large responses.
  *
  * Unauthenticated clients may together hold a quarter of the limit. If they hold more, one of them
- * is evicted. As long as they hold more than `LOGIN_PART` of the limit, any eviction picks them
- * before authenticated clients, because otherwise a user could get more memory by connecting
- * without credentials.
+ * is evicted. They are also the first to be evicted when the member is short of memory, as long as
+ * they hold more than `LOGIN_PART` of the limit. Otherwise a user could get more memory by
+ * connecting without credentials.
  *
  * Invariant: the budget's totals are the sums over the open connections. When a charge returns, the
  * connections hold at most three quarters of the limit, not counting the responses in the reserve,
@@ -156,7 +156,7 @@ export class MemoryBudget {
   #needsSearch = false;
   /**
    * Whether the waiters that found no room go ahead of new waiters in the next search. The flag is
-   * toggled each time a waiter runs, so that a new waiter can overtake a backlog and no waiter
+   * toggled each time a waiter runs, so that old and new waiters take turns and neither kind
    * starves.
    */
   #isBacklogFirst = false;
@@ -322,9 +322,9 @@ export class MemoryBudget {
   }
 
   /**
-   * Finds the user whose connections in `readers` have the most unread bytes, and evicts one
-   * connection of that user that is also listed in `slow`. Repeats this until `isEnough` returns
-   * true or there is no such connection.
+   * Sums the unread bytes of `readers` per user, picks the user with the largest sum, and evicts
+   * one of that user's `slow` connections. Repeats this until `isEnough` returns true or the picked
+   * user has no slow connection.
    */
   #evictReaders(
     slow: readonly ConnectionMemory[],
@@ -491,8 +491,8 @@ export class ConnectionMemory {
 
   /**
    * Charges a response that the client has not read yet. A large response normally counts against
-   * the reserve. But the response to a write cannot wait for room, so it may find the reserve full.
-   * It is then added to `heldBytes` instead.
+   * the reserve. A response to a write, however, cannot wait for room in the reserve. If the
+   * reserve is full, such a response counts towards `heldBytes` instead.
    *
    * @param hadRoom whether `hasRoom` returned true when the work on the response began
    */

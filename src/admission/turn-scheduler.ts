@@ -11,7 +11,7 @@ export const TURN_MS = 10;
 /** The length of a slice: how long one owner's tasks may run while other owners are waiting. */
 export const SLICE_MS = 2;
 /**
- * The scheduler times only one out of this many single-key reads, because timing every read would
+ * The sampling interval for measuring the duration of single-key reads. Measuring every read would
  * reduce their throughput by 3 %.
  */
 export const GETS_PER_READING = 17;
@@ -42,12 +42,13 @@ class Lane {
   #untimed = 0;
 
   /**
-   * @param tasksPerReading the sampling interval for tasks that run without being queued. The
-   *   scheduler times one task out of this many, and assumes that the others take equally long
+   * @param tasksPerReading the sampling interval for tasks that run without being queued. With an
+   *   interval of n, the scheduler measures every nth task, and assumes that the others take
+   *   equally long
    */
   constructor(readonly tasksPerReading = 1) {}
 
-  /** Whether the scheduler may run the next task immediately and skip reading the clock for it. */
+  /** Whether the scheduler may run the next task immediately, without timing it. */
   skipsReading(): boolean {
     if (this.queue.amount > 0 || this.isRunning) return false;
     this.#untimed = (this.#untimed + 1) % this.tasksPerReading;
@@ -85,8 +86,8 @@ export class TurnScheduler implements Slice {
   #sliceEnd: number | null = null;
   /**
    * The time that tasks have used while no turn was open. The scheduler opens a turn only when this
-   * time reaches `SLICE_MS`. An open turn needs a callback to detect its end, and scheduling one
-   * for every request would add a tenth to the request's CPU time.
+   * time reaches `SLICE_MS`. Opening a turn for every request would cost 10% more CPU time, because
+   * each turn has to schedule a callback that detects its end.
    */
   #spentMs = 0;
 

@@ -27,7 +27,7 @@ export const SAVED_BY_HAND = 'snapshot';
 export interface BackupName {
   /** The name of the member that wrote the backup, or `SAVED_BY_HAND`. */
   readonly member: string;
-  /** When the backup started, in milliseconds since 1970. The name contains only whole seconds. */
+  /** The start time of the backup, in ms since 1970. The name contains only whole seconds. */
   readonly time: number;
   readonly clusterId: bigint;
   /** The timeline id, or the cluster id if the cluster has no timeline id. */
@@ -38,8 +38,8 @@ export interface BackupName {
    */
   readonly after: readonly bigint[];
   /**
-   * The index of the last applied entry. It is needed because users and leases change without a new
-   * revision. It is 0 in names from release 0.2.0.
+   * The index of the last applied entry. The revision alone cannot order backups, because changes
+   * to users and leases do not increase it. The index is 0 in names from release 0.2.0.
    */
   readonly index: number;
   readonly revision: number;
@@ -81,8 +81,8 @@ export function nameForBackup(time: number, backup: EtcdBackup): string {
 }
 
 /**
- * The name for a safety backup, which `snapshot restore` takes of the current data before it
- * replaces them. Such a backup is restored only if an operator names it explicitly.
+ * Returns the name for a safety backup, in which `snapshot restore` saves the data that it is about
+ * to replace. Such a backup is restored only if an operator names it explicitly.
  */
 export function nameForSafetyBackup(time: number): string {
   return `before-restore-${formatStamp(time)}.db`;
@@ -162,8 +162,8 @@ export function candidatesAmong<T extends { readonly name: string; readonly modi
 }
 
 /**
- * Orders the backups of one timeline, oldest data first. The time is needed only for backups from
- * release 0.2.0.
+ * Orders the backups of one timeline, oldest data first. Comparing the times is needed only for
+ * backups from release 0.2.0, whose names have no index.
  */
 function byData(a: BackupName, b: BackupName): number {
   return a.revision - b.revision || a.index - b.index || a.time - b.time;
@@ -203,8 +203,8 @@ export function lastBackups<T extends BackupName>(backups: readonly T[]): T[] {
  * Returns the timelines that the next backup of the current timeline (`timelineId`) will list as
  * `after`:
  * - the parent of the current timeline,
- * - every timeline whose backups claim to supersede the current timeline (listing such a timeline
- *   in return cancels its claim), and
+ * - every timeline whose backups claim to supersede the current timeline (if two timelines list
+ *   each other, neither is superseded), and
  * - the timelines in `past` that no other timeline in the store has superseded.
  *
  * @param past the timelines that the current timeline was created from or has replaced, starting
@@ -224,9 +224,9 @@ export function timelinesBefore(
 }
 
 /**
- * Returns the backups to remove after `written` was stored. A total of `count` backups are kept:
- * `written` and the most recent backups before it. Backups of other timelines are also kept. So are
- * backups with newer data than `written`, because they contain changes that the cluster has lost.
+ * Returns the backups to remove after `written` was stored. `written` and the `count - 1` backups
+ * before it are kept. Backups of other timelines are never removed. Backups with newer data than
+ * `written` are kept too, because they contain changes that the cluster has lost.
  *
  * @param count the number of backups to keep, or 0 to keep all of them
  */

@@ -55,8 +55,8 @@ export async function saveDirectory(
     } finally {
       await unlock();
     }
-    // Ignore a damaged `member.meta`. The backup takes only the cluster id from that file. The
-    // timeline is recorded in the key space.
+    // Ignore a damaged `member.meta`, because the backup takes only the cluster id from that file.
+    // Everything else, including the timeline id, comes from the key space.
     const marker = await storedIdentity(dataDir).catch(() => null);
     const name =
       log instanceof LogRemains ? kvDatabase(log.state.generation) : await onlyKvDatabase(copy);

@@ -40,8 +40,7 @@ const NO_LEADER = 'no leader has confirmed that this member is up to date; see `
 type ScheduledBackup = BackupName & Pick<StoredFile, 'name' | 'sizeBytes'>;
 
 /**
- * A backup of this member's timeline, with the time on this member's clock (ms) at which the backup
- * started.
+ * A backup of this member's timeline. `begunAt` is its start time (ms) on this member's clock.
  */
 type TimedBackup = ScheduledBackup & { readonly begunAt: number };
 
@@ -70,11 +69,12 @@ export interface BackupMember {
 }
 
 /**
- * Writes backups on a schedule. The members coordinate only through the store. The member that
- * wrote the latest backup writes the next one. If that member is late, the leader takes over. If
- * the leader is late too, any other member takes over. A store therefore gets one backup per
- * interval, no matter how many members share it, and restarts and elections do not change the
- * schedule. If two members do write at the same time, both backups are valid.
+ * Writes backups on a schedule. The members coordinate only through the files in the backup store
+ * (a folder or bucket). The member that wrote the latest backup writes the next one. If that member
+ * is late, the leader takes over. If the leader is late too, any other member takes over. A store
+ * therefore gets one backup per interval, no matter how many members share it, and restarts and
+ * elections do not change the schedule. If two members do write at the same time, both backups are
+ * valid.
  *
  * Each member measures the interval with its own monotonic clock, from the time at which a backup
  * appeared.
@@ -85,8 +85,8 @@ export class ScheduledBackups {
     completed: 0,
     failed: 0,
     /**
-     * When the latest backup started, in ms since 1970, no matter which member wrote it. Null if
-     * there is no backup.
+     * The start time (ms since 1970) of the latest backup written by any member. Null if there is
+     * no backup.
      */
     latestTime: null as number | null,
     latestBytes: 0,
@@ -113,7 +113,7 @@ export class ScheduledBackups {
    * could not be verified, because every such upload may leave a file in the bucket.
    */
   #backoffUntil = -Infinity;
-  /** When the store was last listed, and when each backup in it had begun. */
+  /** The time of the last listing of the store, and the estimated start time of each backup. */
   #listed = { at: -Infinity, begunAt: new Map<string, number>() };
   #latest: TimedBackup | undefined;
   /**
@@ -235,9 +235,9 @@ export class ScheduledBackups {
       const err = asError(thrown);
       this.counts.failed++;
       this.#error = { text: err.message, at: clock.now() };
-      // Do not mark the backups as failing if the only cause is that there is no leader. `raftkv
-      // status` reports a missing leader separately. The mark would last until the next attempt,
-      // even if a leader were elected before then.
+      // Do not mark the backups as failing if the only cause is that there is no leader. The mark
+      // would last until the next attempt, even if a leader were elected before then. Besides,
+      // `raftkv status` already reports a missing leader.
       this.#isFailing ||= err.message !== NO_LEADER;
       logger.error({ err, directory: this.plan.directory }, 'backup failed, retrying later');
       return Infinity;
@@ -269,9 +269,10 @@ export class ScheduledBackups {
   }
 
   /**
-   * Estimates when a backup began, on this member's clock. A backup that is new in the listing must
-   * have appeared since the previous listing, so the time in its name is clamped to that period. At
-   * the first listing, a backup whose time is in the future counts as infinitely old.
+   * Estimates when a backup began, on this member's clock. The estimate is the time in the backup's
+   * name, but no later than now and no earlier than the last listing that lacked the backup. A time
+   * that is more than `#graceMs` in the future is ignored. The estimate is then the time of that
+   * earlier listing, or -Infinity if there was none.
    */
   #estimateStart({ name, time }: ScheduledBackup, now: number): number {
     if (name === this.#written?.name) return this.#written.begunAt;
@@ -319,9 +320,9 @@ export class ScheduledBackups {
 
   async #write(store: BackupStore, stored: readonly ScheduledBackup[]): Promise<ScheduledBackup> {
     const { clock, wallClock, logger } = this.ports;
-    // Use the time of the listing as the start time. If another member begins a backup at the same
-    // moment, `#estimateStart` dates that backup to this listing too. Both members then see a tie,
-    // and break it in the same way.
+    // Use the time of the last listing as the start time, because `#estimateStart` assigns the same
+    // time to a backup that another member begins at this moment. Both members then see equal start
+    // times, and choose the latest backup by member name.
     const begunAt = this.#listed.at;
     const time = wallClock();
     await this.#requireCurrentData();
@@ -360,9 +361,8 @@ export class ScheduledBackups {
   }
 
   /**
-   * Rejects unless this member's data are current. A member without a leader may have old data or
-   * none. While the alarm CORRUPT is active, the data may be wrong. Backups of such data would
-   * displace good backups.
+   * Rejects if the member has no leader or the CORRUPT alarm is active. The member's data may then
+   * be stale, missing or wrong, and backups of such data would displace good backups.
    */
   async #requireCurrentData(): Promise<void> {
     await new Promise<void>((resolve, reject) => {

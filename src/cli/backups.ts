@@ -61,8 +61,8 @@ async function listFiles(store: BackupStore) {
 }
 
 /**
- * Finds the file with this name or, if `name` is null, the backup that a new cluster would try
- * first.
+ * Finds the file called `name`. If `name` is null, finds the newest backup, which is the one that a
+ * new cluster would try to restore first.
  */
 export async function findBackup(store: BackupStore, name: string | null): Promise<ListedFile> {
   const location = store.describeLocation(name ?? '');

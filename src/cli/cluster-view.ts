@@ -35,9 +35,9 @@ export interface MemberView extends DescribedMember {
 }
 
 /**
- * Asks one of the endpoints about all members, because the members' own client URLs may be
- * unreachable from this machine. If that endpoint gets no response from a member, the member is
- * asked directly to find out why. The result is sorted by name.
+ * Returns the status of all members, sorted by name. One endpoint reports on all of them, because
+ * their own client URLs may be unreachable from this machine. If a member does not respond to that
+ * endpoint, this function contacts the member directly to find out why.
  *
  * @throws ClientError when no endpoint answers; Failure when a login fails for lack of a leader
  */

@@ -205,8 +205,8 @@ export function explain(
 }
 
 /**
- * Returns the message of an error with any advice, without adding the endpoint. It is used by
- * commands that print a separate line for each endpoint.
+ * Returns an error's message, followed by advice if there is any. The text does not name the
+ * endpoint, because it is for commands that print a separate line for each endpoint.
  */
 export function explainEndpoint({ message }: Error): string {
   return message + (ADVICE.get(message) ?? '');

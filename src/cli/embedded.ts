@@ -11,14 +11,15 @@ import type { CommandLine } from './parse.js';
 export const embeddedFlags = {
   embedded: toggle('use the member embedded in a local application, with all permissions'),
   'data-dir': value(
-    'the dataDir option of the application that embeds the member, if it sets one; ' +
-      'implies --embedded, except in commands that have their own --data-dir',
+    'data directory of the embedded member (the dataDir option in the application); ' +
+      'implies --embedded, except with doctor, snapshot save and snapshot restore',
   ),
 } satisfies Flags;
 
 /**
- * The flags that cannot be combined with an embedded member. Either they would select another
- * member, or they would suggest a login, although the command has all permissions.
+ * The flags that cannot be combined with an embedded member. The first two would select a different
+ * member. The login flags would be misleading, because a command that uses an embedded member
+ * always has all permissions.
  */
 const CONFLICTING = ['endpoints', 'discovery-srv', 'user', 'auth-jwt-token'];
 /**
@@ -30,9 +31,9 @@ const CLIENTS_WITH_DATA_DIR = ['doctor', 'snapshot save', 'snapshot restore'];
 const localMembers = () => import('../embed/local-client.js');
 
 /**
- * Returns the data directory of the embedded member, or null if the command uses --endpoints. Also
- * returns the command line. If --data-dir was used to select the embedded member, the returned
- * command line omits that flag.
+ * Selects the embedded member that the command uses. In the result, `embeddedDir` is the member's
+ * data directory, or null if the command uses --endpoints. `line` is the command line, with
+ * --data-dir removed if that flag selected the member.
  *
  * @throws Failure, or ConfigError if --embedded does not find exactly one member
  */

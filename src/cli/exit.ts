@@ -10,8 +10,8 @@ const EXIT_TIMEOUT_MS = 5_000;
 
 /**
  * The FFI library koffi has an exit handler that syncs stdout and stderr, and deadlocks if the sync
- * fails. To avoid the deadlock, this function registers its own exit handler for each of the two
- * streams that is redirected to a file. That handler replaces the file with the null device.
+ * fails. If either stream is redirected to a file, this function avoids the deadlock by redirecting
+ * the stream to the null device at exit.
  */
 export function releaseOutputFilesAtExit(): void {
   // koffi is loaded only on Linux.
@@ -37,8 +37,8 @@ export function releaseOutputFilesAtExit(): void {
  * a disk write may hang in that pool. Writing a log message can also block the main thread.
  */
 export function startExitWatchdog(): void {
-  // `cat` reads a pipe from the server, and ends when the server exits. If the `timeout` command is
-  // not installed, the watchdog does nothing.
+  // `cat` reads from a pipe that the server holds open, so `cat` ends when the server exits. If the
+  // `timeout` command is not installed, the watchdog does nothing.
   //
   // The watchdog inherits LevelDB's open files, and must release them soon after the server exits.
   // It is a shell script because a shell exits within milliseconds.

@@ -43,7 +43,7 @@ export function toggle(describe: string): Flag<boolean> {
   return { type: 'boolean', describe, read: boolean.parse };
 }
 
-/** A flag with a value that `read` converts. */
+/** Declares a flag whose value is parsed by the function `read`. */
 export function parsed<Value>(
   read: Flag<Value>['read'],
   describe: string,

@@ -107,8 +107,8 @@ function readVariables(): Map<string, string> {
 }
 
 /**
- * Expands --cert-dir into --cacert, --cert and --key, so that a --cert-dir on the command line
- * overrides the environment variables for those flags.
+ * Expands --cert-dir into --cacert, --cert and --key. The command line and the environment are
+ * expanded separately and then merged, so that --cert-dir overrides variables such as RAFTKV_CERT.
  */
 function withFiles(texts: ReadonlyMap<string, string>): ReadonlyMap<string, string> {
   const folder = texts.get('cert-dir') ?? '';
@@ -140,7 +140,9 @@ export async function discoverEndpoints(
   });
 }
 
-/** TLS is enabled by a certificate or by `--insecure-transport=false`, as in etcdctl. */
+/**
+ * As in etcdctl, TLS is enabled if the user passes a certificate or `--insecure-transport=false`.
+ */
 function readTls(flags: GlobalValues): Globals['tls'] {
   const files = { caFile: flags.cacert, certFile: flags.cert, keyFile: flags.key };
   const given = Object.fromEntries(Object.entries(files).filter(([, path]) => path !== ''));

@@ -29,7 +29,7 @@ const [chosen = ''] = ['http:', 'unix:', 'https:', 'unixs:'].flatMap((scheme) =>
 );
 /** The path of the Unix domain socket, or undefined if the chosen URL is not a socket. */
 const socketPath = /^unixs?:\/\/(.+)$/i.exec(chosen)?.[1];
-// For a socket, only the scheme of the URL matters.
+// For a Unix domain socket, the scheme selects HTTP or HTTPS, and the host is a placeholder.
 const origin = chosen.replace(/^unix(s?):.*/i, 'http$1://localhost');
 const url = new URL(process.argv[2] ?? '/livez', origin);
 if (url.hostname === '0.0.0.0' || url.hostname === '[::]') url.hostname = '127.0.0.1';

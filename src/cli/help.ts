@@ -77,7 +77,8 @@ export async function commandHelp(
     .group(Object.keys(flags), 'Flags:')
     .options(moreFlags)
     .getHelp();
-  // yargs would wrap a long example, which could then not be copied into a shell.
+  // Append the examples here, because yargs would wrap long ones, and a wrapped command cannot be
+  // pasted into a shell.
   return `${help.trimEnd()}\n\nExamples:\n  ${examples.join('\n  ')}\n\n${GLOBAL_FLAGS_HINT}`;
 }
 
@@ -86,8 +87,8 @@ function summarize({ description }: Command): string {
 }
 
 /**
- * Prints a shell completion script, or the completions that such a script asks for. For this
- * purpose, it declares all commands and flags to yargs.
+ * Prints a shell completion script, or the completions that such a script asks for. yargs generates
+ * both, so this function registers all commands and flags with yargs.
  *
  * @throws Failure
  */

@@ -21,7 +21,7 @@ export async function* linesOfStdin(output?: Writable): AsyncGenerator<string, v
 
 /**
  * Asks the user to type "yes".
- * @param otherwise the text that the error message starts with if the user answers anything else
+ * @param otherwise the start of the error message for any other answer
  */
 export async function confirm(action: string, otherwise: string): Promise<void> {
   note(`Type "yes" to ${action}:`);

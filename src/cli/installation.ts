@@ -19,7 +19,7 @@ import type { Invocation } from './command.js';
 
 /**
  * Reads the configuration as `raftkv server` does, from the flags, the environment, and the
- * configuration file that the command's first argument names, if any.
+ * configuration file. The file's path is the command's optional first argument.
  *
  * @throws ConfigError
  */
@@ -50,8 +50,8 @@ export function ownClientTls(config: ServerConfig, endpoint: string): TlsOptions
   if (isAuto) return { insecureSkipVerify: true };
   const read = (file: NamedFile | null): string => (file ? readFileSync(file.path, 'utf8') : '');
   try {
-    // No option names the CA that signed the server certificate, so also trust the server
-    // certificate directly.
+    // The configuration does not say which CA signed the server certificate, so also trust the
+    // server certificate directly.
     const trusted = [cert, ca, config.peerTls.ca].map(read).join('\n');
     return { ca: trusted, cert: read(clientCert), key: read(clientKey) };
   } catch {
@@ -60,8 +60,8 @@ export function ownClientTls(config: ServerConfig, endpoint: string): TlsOptions
 }
 
 /**
- * Reads the certificates and keys that a configuration names, as the member would at its start.
- * Returns each certificate once, with its expiry time in milliseconds since 1970.
+ * Reads the configured certificates and keys, as the member would at startup. Returns each
+ * certificate once, with its expiry time in milliseconds since 1970.
  *
  * @throws TlsFileError, ConfigError
  */
@@ -105,8 +105,8 @@ export const error = finding('error');
 /** How long the backup store may take for all steps of `tryBackupDir`. */
 const PROBE_TIMEOUT_MS = 20_000;
 /**
- * The size of the test file's content, without its hash. The store verifies this file as if it were
- * a backup, and the size of a backup without its hash must be a multiple of 512 bytes.
+ * The size of the test file that `tryBackupDir` writes, excluding the hash. It must be a multiple
+ * of 512 bytes, because the store verifies the file as if it were a backup.
  */
 const PROBE_BYTES = 512;
 

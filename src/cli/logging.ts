@@ -104,7 +104,10 @@ export class LogFile {
     }
   }
 
-  /** Opens the path again, after another program has renamed the file. Never throws. */
+  /**
+   * Reopens the log file at its configured path, for example after logrotate has renamed the old
+   * file. Never throws.
+   */
   reopen(): void {
     try {
       this.#open();

@@ -15,7 +15,7 @@ export async function main(argv: readonly string[]): Promise<void> {
   process.exitCode = (await run(argv).catch(report)) ?? ExitCode.ok;
 }
 
-/** Prints an expected error, and returns the exit code. @throws `thrown` if it is a bug */
+/** Prints an expected error, and returns the exit code. Rethrows any unexpected error. */
 function report(thrown: unknown, globals?: Globals, unreachableAdvice?: string): number {
   const failure = explain(thrown, globals, unreachableAdvice);
   if (failure === null) throw thrown;

@@ -189,7 +189,7 @@ export async function writeLine(line: string): Promise<void> {
   await writeOut([line, '\n']);
 }
 
-/** Writes `json` with -w json, and `text` with any other format. */
+/** Prints `json` if the output format (-w) is JSON, and `text` otherwise. */
 export async function writeResult({ format }: Globals, json: unknown, text: Output): Promise<void> {
   await writeOut(format === 'json' ? jsonLine(json) : text);
 }

@@ -51,7 +51,7 @@ const LIKE_ETCD = {
 };
 
 /**
- * The character with which `adapt` marks the place where it has changed a word. It is a lone
+ * `adapt` inserts this character wherever it changes a command-line word. The character is a lone
  * surrogate, so it cannot occur in text that was decoded from UTF-8.
  */
 const MARK = '\uDC00';

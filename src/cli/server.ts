@@ -155,8 +155,8 @@ async function serve(
     aborted.abort();
   };
   let server: Server;
-  // Logs that the member is ready, and notifies systemd. This function also runs after the process
-  // has replaced its member, for example to rejoin the cluster, because the previous member may
+  // Logs that the member is ready, and notifies systemd. The process may replace its member, for
+  // example to rejoin the cluster. This function then runs again, because the previous member may
   // never have become ready.
   const reportReady = (): void =>
     void server.ready.then(() => {
@@ -247,9 +247,8 @@ function systemdNotifier(logger: Logger): () => void {
  * started, because V8 ignores the compile cache once a flag has changed.
  */
 function tuneGarbageCollector(): void {
-  // Without this flag, a garbage collection that finds many requests in flight would make V8 treat
-  // their objects as long-lived, and allocate the objects of all later requests in the old
-  // generation.
+  // If many requests are in flight during a garbage collection, V8 concludes that request objects
+  // are long-lived, and from then on allocates them in the old generation. This flag prevents that.
   setFlagsFromString('--no-allocation-site-pretenuring');
   // By default, V8 would let garbage grow beyond the memory limit of a small container.
   if (heapLimits().isContainerSmaller) return setFlagsFromString('--heap-growing-percent=30');
@@ -271,7 +270,7 @@ function nativeFunction(library: string, declaration: string) {
 const M_TRIM_THRESHOLD = -1;
 const M_MMAP_THRESHOLD = -3;
 const M_ARENA_MAX = -8;
-/** glibc returns allocations above this size to the system as soon as they are freed. */
+/** When a block larger than this is freed, glibc returns it to the system immediately. */
 const MAX_KEPT_BLOCK_BYTES = 2 * 2 ** 20;
 /**
  * How much free memory glibc keeps at the end of an arena. With a smaller value, each large
@@ -295,19 +294,19 @@ function tuneMalloc(): void {
     mallopt(M_MMAP_THRESHOLD, MAX_KEPT_BLOCK_BYTES);
     mallopt(M_TRIM_THRESHOLD, MAX_KEPT_END_BYTES);
   } catch {
-    // Ignore the failure. Without koffi the member just needs more memory, and C libraries other
-    // than glibc do not have these settings.
+    // Tuning fails if the koffi package is unavailable or the C library is not glibc. The member
+    // still works, but may use more memory.
   }
 }
 
 /**
- * The semi-space stops growing once it exceeds this size. V8 grows the semi-space by doubling it,
- * so its final size is 8 MiB.
+ * V8's semi-space (where new objects are allocated) stops growing once it exceeds this size. V8
+ * grows the semi-space by doubling it, so its final size is 8 MiB.
  */
 const LARGE_SEMI_SPACE_BYTES = 6 * 2 ** 20;
 /**
- * If the time between garbage collections is longer than this, a larger young generation would save
- * no time.
+ * The member counts as idle if garbage collections are further apart than this. An idle member
+ * gains nothing from a larger young generation.
  */
 const IDLE_COLLECTION_MS = 2_000;
 

@@ -61,9 +61,9 @@ interface Request<T> {
   maybeExecuted?: true;
   readonly deadline: number;
   /**
-   * Whether each attempt may use only part of the call's remaining time. This is true if the call
-   * can be retried at another member, so that an unresponsive member does not use up the whole
-   * timeout.
+   * If true, each attempt is limited to part of the call's remaining time, so that an unresponsive
+   * member does not use up the whole timeout. It is set for calls that can be retried at another
+   * member.
    */
   readonly splitsTime: boolean;
   readonly send: (channel: Channel, call: ChannelCall) => Promise<T>;

@@ -47,7 +47,7 @@ export interface ChannelStreamListener {
  * the same client works with both.
  */
 export interface Channel {
-  /** The name that errors use for this endpoint. */
+  /** The endpoint's name, as shown in error messages. */
   readonly endpoint: string;
   /** Whether a call can be sent without connecting first. */
   readonly isConnected: boolean;

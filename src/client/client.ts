@@ -109,8 +109,8 @@ export abstract class Client {
   }
 
   /**
-   * Returns the member list of the member that answers the call. This works even if the cluster has
-   * no leader.
+   * Lists the cluster's members, as known to the member that answers the call. This works even if
+   * the cluster has no leader.
    */
   memberList(call?: CallOptions): Promise<MemberListResponse> {
     return this.call(ClusterService.MemberList, {}, { requireLeader: false, ...call });

@@ -24,8 +24,8 @@ class Endpoint {
   /** The client prefers other endpoints until the clock reaches this time. */
   avoidUntil = -Infinity;
   /**
-   * Whether connecting to the endpoint failed, or a call to it got no answer. The client avoids an
-   * endpoint that is down until the endpoint answers a probe.
+   * Whether connecting to the endpoint failed, or a call to it got no answer. If so, the client
+   * avoids the endpoint until a probe succeeds.
    */
   isDown = false;
 

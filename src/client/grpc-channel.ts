@@ -22,8 +22,8 @@ import { createTlsSource, type TlsOptions } from './tls-options.js';
 const KEEPALIVE_TIME_MS = 5_500;
 const KEEPALIVE_TIMEOUT_MS = 3_000;
 /**
- * The timeout for the call that `#connectionError` makes to find out why connecting failed. That
- * call returns immediately unless this process is stalled.
+ * `#connectionError` makes a call to find out why connecting failed. This is the timeout of that
+ * call, which returns immediately unless this process is stalled.
  */
 const CONNECTION_ERROR_MS = 2_000;
 /** How often a connection attempt checks whether it is still waiting for a DNS lookup. */

@@ -149,8 +149,8 @@ export function nameIn(values: Readonly<Record<string, number>>, value: number):
 }
 
 /**
- * Returns the key-value pairs that an `opGet` operation read, given that operation's entry in the
- * transaction's response.
+ * Extracts the key-value pairs from the result of an `opGet` operation. `result` is an element of
+ * the transaction's `responses`.
  */
 export function rangeResult(result: ResponseOp | undefined): readonly KeyValue[] {
   return result?.response?.case === 'responseRange' ? result.response.value.kvs : [];

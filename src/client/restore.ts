@@ -56,8 +56,8 @@ export interface ClusterRestore {
 
 /**
  * Restores the backup, and resolves to the cluster's new revision. Resolves to null instead if the
- * restored backup turned authentication on, because the client then gets no response with a
- * revision.
+ * restored backup turned authentication on, because the last step then returns an authentication
+ * error instead of the revision.
  */
 export async function restoreCluster(
   client: Client,
@@ -85,15 +85,15 @@ export async function restoreCluster(
       await send({ step: Step.UPLOAD, offset, data }, STEP_TIMEOUT_MS, signal);
     }
     restore.onFinishing();
-    // The error USER_EMPTY shows that authentication is now enabled. It was disabled at the BEGIN
-    // step, and only restoring the backup can have enabled it since then. This error therefore
-    // means that the restore succeeded.
+    // USER_EMPTY (not logged in) means that the restore succeeded. The BEGIN step worked without a
+    // login, so authentication has been enabled since then, and only restoring the backup can have
+    // enabled it.
     const response = await send({ step: Step.FINISH }, FINISH_TIMEOUT_MS, signal).catch(
       ignoreReason('USER_EMPTY'),
     );
     return response?.revision ?? null;
   } catch (thrown) {
-    // If cancelling fails too, the restore is cancelled when its lease expires.
+    // Ignore a failed CANCEL step, because the cluster also cancels a restore whose lease expires.
     await send({ step: Step.CANCEL }, CANCEL_TIMEOUT_MS).catch(() => undefined);
     throw thrown;
   } finally {

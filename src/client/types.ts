@@ -27,8 +27,8 @@ export interface CallOptions {
   /** Timeout of the whole call, in milliseconds. It includes connecting and repeated attempts. */
   readonly timeoutMs?: number | undefined;
   /**
-   * If true and the client cannot connect to any endpoint, it keeps trying until the call times
-   * out. By default, the call fails at once in that case.
+   * By default, a call fails at once when no endpoint is reachable. If this option is true, the
+   * client keeps trying to connect until the call times out.
    */
   readonly waitForReady?: boolean;
   /**
@@ -86,7 +86,7 @@ export type DeleteRequestOptions = RangeEnd & Omit<Input<DeleteRangeRequest>, 'k
  * `opPut`.
  */
 export type Txn = Input<TxnRequest>;
-/** The field of a key that a comparison uses. */
+/** Which field of a stored key to compare, such as its value or its lease. */
 export type CompareTarget = NonNullable<Compare['targetUnion']>['case'];
 
 /** The options of {@link Client.watch}. */

@@ -196,7 +196,8 @@ export class ResumingWatcher implements Watcher {
       this.#partial.push({ type: type === Event_EventType.DELETE ? 'delete' : 'put', kv, prevKv });
     }
     const last = this.#partial.at(-1)?.kv.modRevision;
-    // The last revision may continue in the next fragment. Earlier ones are complete.
+    // The next fragment may contain more events of the last revision. Earlier revisions are
+    // complete.
     const end = reply.fragment
       ? this.#partial.findIndex(({ kv }) => kv.modRevision === last)
       : this.#partial.length;
@@ -241,7 +242,7 @@ function cancellation({ compactRevision, cancelReason }: WatchReply): ChannelErr
   if (compactRevision !== 0 || cancelReason === EtcdError.compacted) {
     return new ClientError('CLIENT_COMPACTED', EtcdError.compacted, { compactRevision });
   }
-  // If the server gives no reason, the watch can be created again.
+  // Treat a cancellation without a reason as temporary, so that the watch is created again.
   if (cancelReason === '') {
     return new ChannelError(Status.UNAVAILABLE, 'the server has canceled the watch');
   }

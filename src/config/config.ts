@@ -138,8 +138,8 @@ export function programConfig(
   program: ProgramValues = {},
 ): LoadedConfig {
   const names = mapOptions(({ key }) => formatName(key));
-  // Empty lists are not converted to text and parsed, because the text of a flag cannot express an
-  // empty list of URLs.
+  // Values are normally converted to flag syntax and then parsed. Empty lists skip these steps,
+  // because a flag cannot express an empty list of URLs.
   const emptyLists = Object.fromEntries(
     Object.entries(given).filter(([, value]) => Array.isArray(value) && value.length === 0),
   );

@@ -7,12 +7,13 @@ import { ConfigError } from './errors.js';
 
 /**
  * Returns `path` if the member may read that file. Otherwise, returns the path of the copy that
- * systemd has made of the file, if there is one. Access to a private key can then be restricted to
- * root, and the same configuration works both inside and outside the systemd unit.
+ * systemd has made of the file, if there is one. This fallback lets the member use a private key
+ * that only root may read, with the same configuration inside and outside the systemd unit.
  *
  * The copy is a systemd credential whose name is the path with each `/` replaced by `_`.
- * `LoadCredential=etc_raftkv:/etc/raftkv` gives such names to all files below `/etc/raftkv`. A copy
- * does not change until the unit is restarted, so a revocation list must not be read from a copy.
+ * `LoadCredential=etc_raftkv:/etc/raftkv` creates such a credential for each file below
+ * `/etc/raftkv`. A copy does not change until the unit is restarted, so a revocation list must not
+ * be read from a copy.
  */
 export function readablePath(path: string): string {
   const directory = process.env['CREDENTIALS_DIRECTORY'];
@@ -57,7 +58,7 @@ export function unreadable(shown: string, thrown: unknown): ConfigError {
   return new ConfigError(`${shown} ${describeFileError(asError(thrown))}`);
 }
 
-/** Whether `path` is a copy that `readablePath` has returned. */
+/** Whether `path` is in systemd's credentials directory. See `readablePath`. */
 export function isCredential(path: string): boolean {
   const directory = process.env['CREDENTIALS_DIRECTORY'];
   return Boolean(directory) && path.startsWith(`${directory}/`);

@@ -43,9 +43,9 @@ export function isExposed(path: string): boolean {
 }
 
 /**
- * Sets the directory's mode to 0700. Leaves the mode unchanged if that is not permitted, as with a
- * mount point that belongs to another user. The member then warns at startup if other users can
- * access the directory.
+ * Sets the directory's mode to 0700. Ignores a permission error, which occurs for example with a
+ * mount point that belongs to another user. In that case, the member warns at startup if other
+ * users can access the directory.
  */
 export function restrictToOwner(path: string): void {
   try {

@@ -51,8 +51,8 @@ async function discoverMembers(given: GivenOptions, resolver: Resolver): Promise
       (other) => other.port === port && other.addresses.some((one) => addresses.includes(one)),
     );
     if (ownUrl === undefined) {
-      // DNS does not give the names of the other members, so they are numbered until they start and
-      // publish their names. Skip a number that equals this member's name.
+      // DNS does not give the names of the other members, so use numbers as placeholders until
+      // those members start and publish their names. Skip a number that equals this member's name.
       if (String(nextNumber) === name) nextNumber++;
       members.push(`${nextNumber++}=${url}`);
     } else if (ownUrl.isSecure === isSecure) {

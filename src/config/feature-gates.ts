@@ -5,8 +5,8 @@ import { boolean, type Given } from './option.js';
 
 /**
  * The feature gates of etcd 3.7. If raftkv has an equivalent option, the gate maps to that option's
- * flag. Otherwise, it maps to a boolean that says whether raftkv has the feature. The two gates
- * that map to a flag are at the stage ALPHA.
+ * flag. Otherwise, the gate maps to a boolean that says whether raftkv has the feature. The two
+ * gates that map to flags are alpha features in etcd, so `AllAlpha` sets them.
  */
 const GATES = {
   CompactHashCheck: 'compact-hash-check-enabled',
@@ -19,7 +19,10 @@ const GATES = {
   StopGRPCServiceOnDefrag: false,
   TxnModeWriteWithSharedBuffer: false,
 };
-/** `AllAlpha` and `AllBeta` set all gates of one stage, except those that are given explicitly. */
+/**
+ * `AllAlpha` and `AllBeta` set all alpha or all beta feature gates, except the gates that are given
+ * explicitly.
+ */
 const KNOWN = [...Object.keys(GATES), 'AllAlpha', 'AllBeta'];
 
 /**

@@ -38,7 +38,7 @@ interface Entry {
   readonly value: unknown;
   /** The file, the line and the key. */
   readonly place: string;
-  /** The key as it is written in the file, preceded by the name of its section if it is in one. */
+  /** The key as it is written in the file, prefixed with its section name, if any. */
   readonly key: string;
 }
 
@@ -121,8 +121,8 @@ function readEntries(path: string): Entry[] {
 }
 
 /**
- * Converts a value from the notation of YAML 1.1 to that of a flag. etcd reads its configuration
- * file as YAML 1.1, where `yes` means true, for example.
+ * Converts a value from YAML 1.1 syntax to command-line syntax. etcd reads its configuration file
+ * as YAML 1.1, where `yes` means true, for example.
  */
 function scalarText(flag: string, text: string): string {
   if (/^(~|null|Null|NULL)$/.test(text)) return '';
@@ -142,9 +142,9 @@ function asText(flag: string, value: unknown, place: string): string {
   if (flag === 'initial-cluster') {
     return entries.flatMap(([name, urls]) => [urls].flat().map((url) => `${name}=${url}`)).join();
   }
-  // The value may be a map if the key is not a raftkv option, because etcd's sample file has such
-  // sections for features that raftkv lacks. If nothing in the section is enabled, the result is
-  // the empty string, which means "not set".
+  // etcd's sample file uses maps to configure features that raftkv lacks, so accept a map for any
+  // key that is not a raftkv option. If nothing in the map is enabled, the result is the empty
+  // string, which means "not set".
   if (findOption(flag) === undefined) {
     return entries.flatMap(([, inner]) => (inner === 'false' ? [] : inner)).join('');
   }

@@ -13,7 +13,7 @@ export interface GatheredOptions {
   readonly warnings: readonly string[];
 }
 
-/** The flags that are not options themselves, but supply the values of other options. */
+/** Flags that have no entry in the option table, because they only set other options. */
 const FLAGS_WITHOUT_OPTION = ['config-file', 'feature-gates'];
 export const FLAGS = [...FLAGS_WITHOUT_OPTION, ...optionFlags];
 

@@ -64,7 +64,7 @@ export function heapLimits(containerBytes = containerLimit(), heapMib = oldGener
 }
 
 /**
- * The factor by which keys may exceed their memory limit when a member loads them.
+ * When a member loads its keys, they may use up to this multiple of the memory limit for keys.
  *
  * A data directory or a backup can be above the limit, because the NOSPACE alarm is raised only
  * after the limit has been exceeded. A member must be able to load such data without a larger heap.
@@ -75,8 +75,8 @@ export const MEMORY_TOLERANCE = 1.5;
  * Throws if the keys that a member is loading need too much memory, so that the member fails with a
  * clear error instead of exhausting its heap.
  *
- * The check ignores the container's memory limit. A member with too many keys for its container can
- * therefore start, which allows clients to delete keys.
+ * The check deliberately ignores the container's memory limit. A member that has outgrown its
+ * container must still start, so that clients can delete keys to free memory.
  * @throws ConfigError
  */
 export function requireHeapFor(memoryBytes: number): void {
@@ -91,14 +91,15 @@ export function requireHeapFor(memoryBytes: number): void {
 }
 
 /**
- * `threadLimits` limits the young generation only if at least this much memory is available. With
- * less memory, the default semi-space of Node.js may already be smaller than SEMI_SPACE_MIB.
+ * The `threadLimits` function caps the young generation only if at least this much memory is
+ * available. With less memory, the default semi-space of Node.js may already be smaller than
+ * SEMI_SPACE_MIB.
  */
 const LARGE_MACHINE_BYTES = 4096 * MIB;
 
 /**
- * The limits for the thread of an embedded member. By default, Node.js 24 would give the thread a
- * young generation four times as large as the one set here, which would not make the member faster.
+ * Returns the resource limits for an embedded member's thread. Without them, the young generation
+ * would be four times as large on Node.js 24, and the member would be no faster.
  */
 export function threadLimits(): ResourceLimits {
   const isLarge = Math.min(totalmem(), containerLimit()) >= LARGE_MACHINE_BYTES;
@@ -111,8 +112,8 @@ export function containerLimit(): number {
 }
 
 /**
- * V8's limit for the old generation, which holds long-lived objects. V8 reports only the sum of the
- * old and the young generation, and the young generation is three semi-spaces.
+ * Returns V8's limit for the old generation, which holds long-lived objects. V8 reports only the
+ * limit of the whole heap, so this function subtracts the young generation (three semi-spaces).
  */
 function oldGenerationMib(): number {
   const { NODE_OPTIONS } = process.env;

@@ -24,7 +24,7 @@ export interface Definition {
   readonly kind: Kind<unknown>;
   /**
    * The default value, as a user would write it. If `defaultText` is null, the option has no fixed
-   * default: its value is null, and `resolveConfig` may derive one from other options. If
+   * default: its value is null, and `resolveConfig` may derive a value from other options. If
    * `defaultText` is omitted, the default is false for a boolean and the empty string otherwise.
    */
   readonly defaultText?: string | null;
@@ -205,8 +205,8 @@ export const optionalUrls: Kind<readonly HostPort[]> = {
 };
 
 /**
- * A parse error is returned instead of thrown, because a member that already has data ignores
- * `--initial-cluster`.
+ * Returns a parse error instead of throwing it. A member that already has data ignores
+ * `--initial-cluster`, so an invalid value must not keep such a member from starting.
  */
 export const initialCluster: Kind<readonly InitialMember[] | ConfigError> = {
   label: 'name=URL,name=URL,...',

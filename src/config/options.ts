@@ -95,8 +95,8 @@ export const options = mapOptions((option) => option) as {
 };
 
 /**
- * The name that messages use for each option: either its flag, or its property in the options of
- * `startNode`.
+ * How each option is named in messages: either as a flag (`--data-dir`) or as a `startNode` option
+ * (`dataDir`).
  */
 export type OptionNames = Readonly<Record<OptionKey, string>>;
 

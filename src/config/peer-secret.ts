@@ -96,8 +96,8 @@ export function unprotectedPeerUrl(
 }
 
 /**
- * Warns when anybody who reaches the peer port could act as a member, and when other users can read
- * the secret.
+ * Warns if the peer port is unprotected, which lets anyone who can connect to it act as a member.
+ * Also warns if other users can read the peer secret.
  */
 export function* peerSecretWarnings(port: PeerPort, names: OptionNames): Iterable<string> {
   const open = unprotectedPeerUrl(port, names);

@@ -54,8 +54,9 @@ export const IGNORED: readonly (readonly [flags: string, reason: string])[] = [
 ];
 
 /**
- * Flags of etcd that raftkv rejects. A value that turns the feature off is accepted. Ignoring other
- * values would be unsafe: a member could then accept any client, or bootstrap a cluster of its own.
+ * etcd flags that raftkv rejects unless their value turns the feature off. Silently ignoring these
+ * flags would be unsafe, because a member could then accept any client, or bootstrap a cluster of
+ * its own.
  */
 export const REJECTED: typeof IGNORED = [
   [

@@ -21,7 +21,7 @@ export function linkTo(name: string, parameters: Parameters = {}): string {
   return `${BASE}${name}${query.size > 0 ? `?${query.toString()}` : ''}`;
 }
 
-/** @param replaces if true, the browser's back button skips the current address */
+/** @param replaces if true, `target` replaces the current entry in the browser's history */
 export function navigate(target: string, replaces = false): void {
   if (new URL(target, location.href).href === address.value.href) return;
   if (replaces) history.replaceState(null, '', target);

@@ -7,17 +7,17 @@ import { closed } from './errors.js';
 /**
  * Closes a coordinator in three steps:
  *
- * 1. `begun` fires. This ends all waiting calls, and each lock's signal tells its owner to stop.
- * 2. The owners release their locks. Meanwhile leases are renewed, and reads and writes work.
+ * 1. `begun` fires. This ends all waiting calls, and aborts the signal of each lock.
+ * 2. The application releases its locks. Meanwhile, lease renewals, reads and writes continue.
  * 3. `ended` fires. All other calls end, and the remaining leases are revoked.
  *
- * Invariant: no lock passes to another client until its owner has released it or the grace period
- * has ended.
+ * Invariant: no lock passes to another client until the application has released it or the grace
+ * period has ended.
  */
 export class Closing {
   /**
-   * The open leases and the lease revocations in flight. Step 3 calls `close` on each of them and
-   * waits for the result. These `close` methods must not reject.
+   * The open leases and the lease revocations in flight. Step 3 of closing calls `close` on each of
+   * them and waits for the result. These `close` methods must not reject.
    */
   readonly open = new Set<{ close(): Promise<void> }>();
   readonly #begun = new AbortController();
@@ -26,7 +26,9 @@ export class Closing {
   readonly begun: AbortSignal = this.#begun.signal;
   /** Fires in step 3, with the same reason as `begun`. */
   readonly ended: AbortSignal = this.#ended.signal;
-  /** The locks, leaderships, claims of `once`, jobs and assignments that step 2 waits for. */
+  /**
+   * What step 2 waits for: held locks, and running work from `lead`, `once`, `job` and `assign`.
+   */
   readonly #held = new Set<{ readonly name: string }>();
   readonly #changed = new Condition();
 
@@ -38,9 +40,9 @@ export class Closing {
   ) {}
 
   /**
-   * Makes step 2 wait for the lock or the work called `name`. The wait ends when the returned
-   * function is called or when `leaseEnded` fires. That signal means that the lease was closed or
-   * lost.
+   * Registers a lock or a piece of work under `name`, so that step 2 of closing waits for it. The
+   * wait ends when the returned function is called, or when `leaseEnded` signals that the lease was
+   * closed or lost.
    */
   waitFor(name: string, leaseEnded: AbortSignal): () => void {
     const held = { name };

@@ -68,7 +68,7 @@ export type SchemaResult<Output> =
 export interface SchemaIssue {
   /** What is wrong. */
   readonly message: string;
-  /** The path of property names from the top of the value to its invalid part. */
+  /** The path to the invalid property, such as `['address', 'city']`. */
   readonly path?: readonly (PropertyKey | Readonly<Record<'key', PropertyKey>>)[] | undefined;
 }
 
@@ -94,8 +94,8 @@ export const bytes: Codec<Uint8Array> = {
 };
 
 /**
- * Values stored as JSON. Only the compiler checks `T`: a value that another program has written can
- * have any type. Pass a schema to check the values too.
+ * Values stored as JSON. `T` is not checked at run time, so a value that another program has
+ * written can have any type. Pass a schema to validate the values.
  *
  * @example
  * ```ts

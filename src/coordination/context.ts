@@ -78,8 +78,8 @@ export interface Context {
    */
   readonly signal: AbortSignal;
   /**
-   * Has an entry for each counter with unfinished `add` calls. The entry maps the counter's key,
-   * including the namespace, to a promise that resolves when those calls have ended.
+   * Tracks pending `Counter.add` calls. Maps each counter's key, including the namespace, to a
+   * promise that resolves when the counter's pending calls have ended.
    */
   readonly additions: Map<string, Promise<void>>;
   /**
@@ -98,14 +98,17 @@ export interface Context {
 export interface RecordLease {
   readonly id: bigint;
   readonly ttlSeconds: number;
-  /** The time until which the lease is shared. Work that begins later gets another lease. */
+  /**
+   * The clock reading (ms) until which new work may share this lease. Work that begins later gets
+   * another lease.
+   */
   readonly sharedUntil: number;
   /** The number of times that the lease was chosen for a record. */
   uses: number;
   /**
    * Revokes the lease. When the coordinator closes, it calls this method for each unused lease that
-   * is still in `recordLeases`. A lease counts as used as soon as the write of its first record has
-   * been sent.
+   * is still in `recordLeases`. A lease is unused until the request that writes its first record
+   * has been sent.
    */
   close(): Promise<void>;
 }
@@ -130,7 +133,7 @@ export function createContext(options: CreateCoordinatorOptions): Context {
       removeListener();
       if (ownsClient) client.close();
     }));
-  // Close the coordinator when the client closes, because no operation can finish without it.
+  // No operation can finish without the client, so close the coordinator when the client closes.
   const removeListener = onAbort(client.closed, () => void close());
   const context: Context = {
     client,
@@ -167,7 +170,10 @@ export function withPrefix(context: Context, prefix: string): Context {
  * one timeout, and are aborted when one of the operation's signals fires.
  */
 export class Operation {
-  /** Fires when the first of the operation's signals fires, with the same reason. */
+  /**
+   * Combines the caller's signal, the coordinator's signal and any others passed to the
+   * constructor. It fires as soon as any of them fires, with the same reason.
+   */
   readonly signal: AbortSignal;
   readonly #deadline: number;
   readonly #removeListeners: (() => void) | undefined;

@@ -84,7 +84,7 @@ export function createCoordinator(options: CreateCoordinatorOptions): Coordinato
  *   defaults are optional
  */
 export class Coordinator<in out T = string, in Input = T> implements AsyncDisposable {
-  /** The context for calls that wait or start background work. They end when closing begins. */
+  /** The context for waiting calls and background work. `close()` aborts both immediately. */
   readonly #context: Context;
   /** Performs reads and writes. They remain available during the grace period of `close()`. */
   readonly #store: KeyStore<T, Input>;

@@ -39,8 +39,8 @@ export class CoordinationError extends RaftkvError {
    */
   readonly maybeApplied: boolean;
   /**
-   * The client that holds the lock or the claim of `once`. It is set only if the call timed out
-   * while waiting for that client, and the client could be identified.
+   * The client that holds the lock, or that is running the work of a `once` call. This field is set
+   * only if the call timed out while waiting for that client, and the client could be identified.
    */
   declare readonly holder?: Holder;
 

@@ -36,7 +36,7 @@ export class Lease implements AsyncDisposable {
   readonly #over = new AbortController();
   readonly #deadlineId: number;
   #ttlMs: number;
-  /** When the last successful renewal was sent. */
+  /** The clock reading (ms) at which the last successful renewal was sent. */
   #renewedAt: number;
   #isGone = false;
   #lastFailure: unknown;
@@ -115,7 +115,8 @@ export class Lease implements AsyncDisposable {
   }
 
   /**
-   * The time at which the client will consider the lease lost. Each renewal postpones it.
+   * The clock reading (ms) at which the client will consider the lease lost. Each renewal extends
+   * this deadline.
    * @internal
    */
   get deadline(): number {

@@ -243,8 +243,8 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
   /**
    * Repairs a cluster that has lost its majority permanently, as `raftkv repair` does. This member
    * forms a new cluster from the data that it has. Call this method only when an operator has
-   * decided to repair the cluster. Voters that do not answer may merely be partitioned, and the
-   * repair loses any writes that reached only those voters.
+   * decided to repair the cluster. The repair loses any writes that reached only the unreachable
+   * voters, and those voters may merely be partitioned rather than lost.
    *
    * @returns true if `confirm` agreed, in which case the repair is done and the node is ready
    * @throws NodeError NODE_CANNOT_REPAIR if there is a leader, if a majority of the voters answer,
@@ -285,7 +285,7 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
     return this.close();
   }
 
-  /** Calls an internal method of the member. Only an EmbeddedNode can call these methods. */
+  /** Calls one of the member's internal methods, which are not offered to network clients. */
   async #ask(path: string, request: string, timeoutMs: number): Promise<string> {
     const { signal } = this.#stopped;
     const channel = new LinkChannel(this.#link, { endpoint: this.name, clock: this.#clock });

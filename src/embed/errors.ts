@@ -68,7 +68,7 @@ export function packError(thrown: unknown, causes = MAX_CAUSES): PackedError {
   };
 }
 
-/** Rebuilds an error. It is an instance of the original class if the package exports that class. */
+/** Rebuilds an error. The result has the original error's class if raftkv exports that class. */
 export function unpackError(packed: PackedError): Error {
   const { name, message, stack, isRaftkvError, properties, cause } = packed;
   const error = new Error(message, cause && { cause: unpackError(cause) });

@@ -198,8 +198,8 @@ function toChannelError({ code, message }: CallStatus): ChannelError {
 export type Notice = Exclude<MemberHead, { kind: 'end' | 'stopping' }>;
 
 /**
- * The connection from a node to its member. The connection ends when the member stops, if it has
- * not been closed earlier.
+ * The connection from a node to its member. The connection ends when the node closes it or the
+ * member stops.
  */
 export class MemberConnection {
   readonly closed: Promise<void>;

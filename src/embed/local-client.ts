@@ -46,8 +46,8 @@ class LocalLink implements Link {
   }
 
   /**
-   * Unlike `MemberLink.until`, this method resolves at once if no member is listening. The call
-   * then fails as quickly as it would if a network connection were refused.
+   * Unlike `MemberLink.until`, this method resolves at once if no member is listening. The client's
+   * request then fails as quickly as it would if a network connection were refused.
    */
   async until(isDone: () => boolean, timeoutMs: number, signal?: AbortSignal): Promise<void> {
     if (this.#connection === null) {

@@ -16,7 +16,8 @@ import type { MembershipChange } from './status.js';
 /** The delay between connection attempts. */
 const RETRY_MS = 10;
 /**
- * A member is considered stopped if it has sent nothing for this many periods of STATE_INTERVAL_MS.
+ * A member is considered unresponsive if it has sent nothing for this many periods of
+ * STATE_INTERVAL_MS.
  */
 const SILENT_INTERVALS = 3;
 const WAITING = 'waiting for the member';
@@ -31,8 +32,8 @@ interface LinkEvents {
 
 /**
  * Keeps a node connected to the member of its data directory. Whenever no member listens, the link
- * starts a thread that tries to run the member. The first start and a takeover therefore work the
- * same way.
+ * starts a thread that tries to run the member. The same code therefore starts the member for the
+ * first time and takes it over from another process.
  *
  * A link has at most one connection and one thread. Once the link has ended, it creates no new
  * connection or thread.
@@ -40,7 +41,10 @@ interface LinkEvents {
 export class MemberLink extends EventEmitter<LinkEvents> implements Link {
   readonly #log: LimitedLog;
   readonly #clock = new SystemClock();
-  /** Aborted when the link ends. The reason is the error if it failed, or null if it was closed. */
+  /**
+   * Aborted when the link ends. If the link failed, the abort reason is the error. If the link was
+   * closed, the reason is null.
+   */
   readonly #over = new AbortController();
   readonly #changed = new Condition();
   #connection: MemberConnection | null = null;
@@ -69,8 +73,8 @@ export class MemberLink extends EventEmitter<LinkEvents> implements Link {
   }
 
   /**
-   * Creates a link, and resolves when the member accepts calls. If the link has started a worker
-   * thread, this method waits for that thread to end before it rejects.
+   * Creates a link, and resolves when the member accepts calls. On failure, this method rejects
+   * only after the link's worker thread, if any, has ended.
    * @throws the startup error, or the reason of `signal`
    */
   static async open(
@@ -119,8 +123,7 @@ export class MemberLink extends EventEmitter<LinkEvents> implements Link {
    * Disconnects from the member. If this link started the worker thread that runs the member, this
    * method also stops the member.
    * @returns false if the member has not stopped in time
-   * @throws the worker thread's error, if the thread fails. If the link has already emitted
-   *   `failed`, that error is ignored
+   * @throws the worker thread's error, unless the link has already emitted `failed`
    */
   async close(timeoutMs: number): Promise<boolean> {
     this.#end(null);
@@ -169,8 +172,8 @@ export class MemberLink extends EventEmitter<LinkEvents> implements Link {
     const { dataDir } = this.plan.options;
     const pid = this.#pid;
     const isOwn = this.#thread !== null;
-    // A member sends nothing while it starts. If it runs in this process, do not warn about the
-    // silence, because the member's own messages already appear in this process's log.
+    // A member does not send its state while it starts. If it runs in this process, do not warn
+    // about the silence, because the member's log lines already appear in this process's log.
     if (this.#isStarting && isOwn) return;
     const intervals = ++this.#silentIntervals;
     if (intervals < SILENT_INTERVALS) return;
@@ -247,8 +250,8 @@ export class MemberLink extends EventEmitter<LinkEvents> implements Link {
     const err = asError(thrown);
     this.emit('failed', err);
     this.#end(err);
-    // Log the failure in every process, because the application may have no `failed` listener. A
-    // failed start is reported by `open` instead.
+    // Log the failure too, because the application may have no `failed` listener. A failed start is
+    // reported by `open` instead.
     if (this.#state !== null) this.logger.error({ err }, 'the member has failed');
   }
 

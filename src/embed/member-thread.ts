@@ -12,7 +12,10 @@ import { packError, unpackError } from './errors.js';
 import type { MemberPlan } from './node-options.js';
 import type { FromThread, ThreadData, ToThread } from './protocol.js';
 
-/** The path of the worker thread's script in the package. In a worker, it runs thread/main.ts. */
+/**
+ * The path of the worker thread's script in the package. When a worker loads the script, the script
+ * runs thread/main.ts.
+ */
 const PROGRAM = 'dist/program/server.cjs';
 const HEAP_FLAG = /^--max[-_](old|semi)[-_]space[-_]size=/;
 

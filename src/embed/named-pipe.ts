@@ -15,7 +15,7 @@ import { readFile, rm, writeFile } from 'node:fs/promises';
 import { connect, createServer, type Socket } from 'node:net';
 import { read, send, withinTime } from '../net/handshake.js';
 
-/** The size of each part of the file that holds the pipe's name and the two passwords. */
+/** The pipe file has three parts of this size: the pipe's name and the two passwords. */
 const PART_BYTES = 16;
 
 function parsePipeFile(file: Buffer) {
@@ -77,6 +77,6 @@ export async function listenOnPipe(
 }
 
 async function requirePassword(socket: Socket, password: Buffer): Promise<void> {
-  // If the file was incomplete, the password is too short, and `timingSafeEqual` throws.
+  // A truncated pipe file gives a short `password`, which `timingSafeEqual` rejects by throwing.
   if (!timingSafeEqual(await read(socket, PART_BYTES), password)) throw new Error('wrong password');
 }

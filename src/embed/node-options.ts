@@ -28,7 +28,7 @@ const OMITTED = [
 
 type OmittedOption = (typeof OMITTED)[number];
 
-/** Maps the type that an option has after parsing to the type that an application passes. */
+/** The type that an application passes for an option whose parsed type is `T`. */
 type Written<T> = T extends readonly HostPort[]
   ? readonly string[]
   : T extends ConfigError | null
@@ -73,7 +73,9 @@ export interface ClusterOptions {
    * Default: the host of the advertised peer URL.
    */
   readonly zone?: string | undefined;
-  /** Whether this replica may create a new cluster if no replica belongs to one. Default: true. */
+  /**
+   * Whether this replica may create a new cluster when it finds no existing cluster. Default: true.
+   */
   readonly allowBootstrap?: boolean;
 }
 
@@ -82,8 +84,9 @@ export interface ClusterOptions {
  */
 export interface NodeOptions extends ServerOptions {
   /**
-   * The name of the member. If `initialCluster` is set, it must contain this name. If `cluster` is
-   * set, the default is the host name. A peer port other than 2380 is appended to that default.
+   * The name of the member. The name must appear in `initialCluster`, if that option is set. With
+   * the `cluster` option, the default is the host name, followed by the peer port unless the port
+   * is 2380.
    */
   readonly name?: string;
   /**
@@ -148,7 +151,8 @@ const LONE_PEER_URL = 'http://localhost:2380';
 export function nodeConfig(options: SharedNodeOptions): LoadedConfig {
   const { name, initialCluster, advertisePeerUrls, cluster, ...others } = options;
   requireKnown(others);
-  // Without `dataDir` the data is temporary, and a Raft log in `walDir` would outlive it.
+  // Without `dataDir` the data is temporary, and a Raft log in `walDir` would remain after the data
+  // has been deleted.
   if (others.walDir !== undefined && others.dataDir === undefined) {
     throw new ConfigError('walDir needs dataDir; set dataDir too, or remove walDir');
   }

@@ -69,7 +69,7 @@ export type MemberHead =
   /** The first `state` means that the member accepts calls. */
   | { readonly kind: 'state'; readonly state: MemberState }
   | { readonly kind: 'membership'; readonly change: MembershipChange }
-  /** Ends a stream. It also ends a unary call if that call has failed. */
+  /** Ends a stream, or reports the failure of a unary call. */
   | { readonly kind: 'end'; readonly status: CallStatus | null }
   | { readonly kind: 'stopping' }
   | { readonly kind: 'failed'; readonly error: PackedError };

@@ -49,7 +49,8 @@ export interface LeaderChange {
   readonly id: string | null;
   /**
    * Whether this node's member is the leader. The value is the same in all processes that share the
-   * member, so use `Coordinator.lead` to select one process for a job.
+   * member, so it can be true in several processes at once. To select a single process for a job,
+   * use `Coordinator.lead`.
    */
   readonly isSelf: boolean;
   /** The Raft term. */
@@ -63,9 +64,9 @@ export interface MembershipChange {
    * `demote` makes a voter a learner.
    */
   readonly kind: 'add' | 'promote' | 'demote' | 'remove';
-  /** The id of the member that has changed: 16 hexadecimal digits. */
+  /** The id of the affected member, as 16 hexadecimal digits. */
   readonly id: string;
-  /** The name of that member. It is empty until the member has started for the first time. */
+  /** The name of the member. It is empty until the member has started for the first time. */
   readonly name: string;
   /** Why the cluster made the change. The text is meant for humans and may change. */
   readonly reason: string;

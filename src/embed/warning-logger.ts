@@ -29,7 +29,7 @@ export function warningLogger(): Logger {
   const limited = new LimitedLog({ ...silentLogger, warn: emit }, undefined, QUIET_MS);
   const write = (fields: object, message: string): void => {
     if (ROUTINE.has(message)) return;
-    // All configuration warnings share one message, and differ only in `detail`.
+    // Include `detail` in the rate limit key, because all configuration warnings share one message.
     const { detail = '' } = fields as { detail?: string };
     limited.warn(message + detail, fields, message);
   };

@@ -49,7 +49,7 @@ export abstract class Call implements CallContext, SendingCall {
   readonly budget: CallMemory;
   /** The deadline as a monotonic time in ms, or Infinity if the call has none. */
   readonly deadline: number;
-  /** When the call's headers were received, as a monotonic time in ms. */
+  /** The monotonic time (ms) at which the call's headers were received. */
   readonly openedAt: number;
   readonly unreadMs: number;
   readonly isFlooding: boolean;
@@ -112,8 +112,8 @@ export abstract class Call implements CallContext, SendingCall {
   }
 
   /**
-   * Whether the call may still be executed. Any allocation that is charged to the memory budget can
-   * cause the call to be cancelled.
+   * Whether the call may still be executed. Check this again after charging memory to the budget,
+   * because the budget may cancel the call to make room.
    */
   protected get isLive(): boolean {
     return !this.budget.isCancelled;
@@ -184,7 +184,7 @@ export abstract class Call implements CallContext, SendingCall {
     }
   }
 
-  /** Whether no part of the request has been read yet. */
+  /** True until reading of the request begins. */
   protected get isUntouched(): boolean {
     return this.#reader === null;
   }
@@ -214,7 +214,8 @@ export abstract class Call implements CallContext, SendingCall {
   }
 
   onDeadline(): void {
-    // If the call is already over, its reply is still queued because the client has not read it.
+    // A call that is already over gets here only if the client has not read its queued reply. Reset
+    // the stream to drop that reply.
     if (this.isOver) this.connection.reset(this, ErrorCode.CANCEL);
     else this.failWith(DEADLINE_PASSED);
   }

@@ -31,7 +31,7 @@ export class ClientCall implements SendingCall {
   id = 0;
   outgoing = new Outgoing(0);
   isOver = false;
-  /** The request is complete. */
+  /** Whether the caller has ended the request, so that no more messages follow. */
   hasEnded = false;
   /** The server has ended the stream. */
   isClosedByServer = false;

@@ -48,8 +48,9 @@ export class ClientConnection implements CallConnection, MessageHeaders, FrameLi
   /** The reason that is reported when the connection closes. */
   #reason = 'the connection was closed';
   /**
-   * `#receivedAt` is when data last arrived from the server. `#pingedAt` is when the unanswered
-   * ping was sent, or 0 if there is none. Both are monotonic times in ms.
+   * `#receivedAt` is the time at which data last arrived from the server. `#pingedAt` is the time
+   * at which the last ping was sent, or 0 once the server has answered. Both are monotonic times in
+   * ms.
    *
    * A new connection starts as if a ping had just been sent, so that the server must send its first
    * SETTINGS frame within RESPONSE_MS.

@@ -65,7 +65,7 @@ export class GrpcClient {
   #nextCheckId = 0;
   #isConnecting = false;
   #retries = 0;
-  /** When the backoff ends, as a monotonic time in ms. */
+  /** The monotonic time (ms) at which the backoff ends. */
   #retryAt = 0;
   #lastFailure = '';
 

@@ -43,7 +43,7 @@ const IDLE_MS = 2 * 60 * 60 * 1000;
  */
 export class PingPolicy {
   #strikes = 0;
-  /** When the last ping arrived (monotonic time in ms). */
+  /** The monotonic clock reading (ms) at which the last ping arrived. */
   #lastAt = -Infinity;
 
   constructor(private readonly minTimeMs: number) {}

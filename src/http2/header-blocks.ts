@@ -10,8 +10,8 @@ export const MAX_HEADER_LIST_BYTES = 64 * 1024;
 /** The limit for one encoded header block. */
 const MAX_BLOCK_BYTES = 64 * 1024;
 /**
- * The maximum number of cached header blocks. Each combination of method and metadata that a client
- * uses takes one cache entry.
+ * The maximum number of cached header blocks. The cache needs one entry for each combination of
+ * method and metadata.
  */
 const MAX_CACHED_BLOCKS = 64;
 /**
@@ -51,7 +51,7 @@ export class HeaderBlocks<H extends Head> {
   /** The stream whose header block is incomplete, or 0 if there is none. */
   openStreamId = 0;
   /**
-   * When a header block is split over several frames, this holds the flags of its HEADERS frame.
+   * The flags of the HEADERS frame, if a header block is split over several frames.
    */
   openFlags = 0;
   readonly #fragments = new GrowingBuffer();

@@ -42,7 +42,7 @@ export interface FrameListener<H extends Head> {
   onSettings(): void;
   onSettingsAck?(): void;
   onPing(payload: Buffer): void;
-  /** Called when the other end announces that it will open or accept no more calls. */
+  /** Called when the other end sends GOAWAY to announce that it is closing the connection. */
   onGoAway?(text: string): void;
   /** @param streamId 0 for the connection window */
   onWindowUpdate(streamId: number, more: number): void;

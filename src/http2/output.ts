@@ -103,12 +103,12 @@ export class Output {
     const from = this.#from;
     if (block.free > from && !this.#stream.destroyed && this.#stream.writable) {
       const frames = block.bytes.subarray(from, block.free);
-      // If the stream has to buffer a small write, give it a copy. Otherwise a few bytes that the
-      // other end does not read would keep a whole block in memory.
+      // If the stream has to buffer a small write, give it a copy. Otherwise those few bytes would
+      // keep the whole block in memory until the other end reads them.
       const isCopied = this.#stream.writableLength > 0 && frames.length < MIN_LEFT_BYTES;
       this.#stream.write(isCopied ? Buffer.from(frames) : frames);
-      // If the socket has buffered nothing, the operating system has copied the bytes, and the
-      // memory can be used again.
+      // An empty write buffer means that the operating system has already copied the bytes, so this
+      // part of the block can be reused.
       if (this.#stream instanceof Socket && this.#stream.writableLength === 0) block.free = from;
     }
     this.#pool.giveBack(block);

@@ -100,7 +100,7 @@ export class RequestHead implements Head {
     else if (name === ':method' && this.method === '') this.method = value;
     else if (name === ':path' && this.path === '') this.path = value;
     else if (name === ':scheme' && this.#scheme === '') this.#scheme = value;
-    // `:authority` is not validated, as in etcd, because some clients send a URL or a socket path.
+    // Like etcd, accept any `:authority`, because some clients send a URL or a socket path.
     else if (name !== ':authority') this.malformed = `unknown or repeated pseudo-header ${name}`;
   }
 

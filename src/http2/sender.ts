@@ -35,8 +35,8 @@ export interface MessageHeaders {
   /** The block to send before the first message. */
   headers(streamId: number): Buffer;
   /**
-   * Returns the block to send after the last message. If it returns null, an empty DATA frame is
-   * sent instead. Clients end their requests in that way.
+   * Returns the block to send after the last message. A client returns null, because a request ends
+   * with an empty DATA frame instead of trailers.
    *
    * @param status null means success
    */

@@ -78,7 +78,7 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
   memory: ConnectionMemory;
   /** The size limit for a message. */
   limit: ReceiveLimit;
-  /** The time at which the chunk of input that is now being read arrived (monotonic, in ms). */
+  /** The monotonic time (ms) at which the current chunk of input arrived. */
   receivedAt = 0;
   /** How long the current chunk of input waited between arriving and being read. */
   unreadMs = 0;
@@ -104,8 +104,8 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
   /** The number of bytes received since the last WINDOW_UPDATE for the connection. */
   #unacknowledgedBytes = 0;
   /**
-   * The client's SETTINGS_INITIAL_WINDOW_SIZE. A SETTINGS frame may repeat this setting many times,
-   * so only the last value in each frame is applied.
+   * The client's SETTINGS_INITIAL_WINDOW_SIZE. A SETTINGS frame may repeat this setting many times.
+   * Only the last value in each frame is applied, because applying a value updates every open call.
    */
   #initialWindow = DEFAULT_WINDOW;
   /** Cancels the check that `authenticateEarly` has begun. It is undefined until a check begins. */
@@ -126,7 +126,7 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
   #ownBytes = 0;
   /** Whether the connection closes after its last call. */
   #isDraining = false;
-  /** True while calls whose deadline has passed are being ended. */
+  /** True while the connection is ending calls that have missed their deadlines. */
   #isExpiring = false;
   #cancelling: Promise<void> | null = null;
   /** Once this is true, input is ignored and nothing more is written. */
@@ -136,11 +136,11 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
   /** The value that `sender.sentFrames` had when the client's last ping arrived. */
   #sentFramesAtPing = 0;
   /**
-   * When the server sent a ping that is still unanswered (monotonic time in ms), or 0 if there is
-   * no such ping.
+   * The monotonic time (ms) at which the server sent its last ping, or 0 if no ping is waiting for
+   * an answer.
    */
   #pingedAt = 0;
-  /** When the connection will be destroyed (monotonic time in ms). */
+  /** The monotonic time (ms) at which the connection will be destroyed. */
   #endsAt = this.#lastReceivedAt + HANDSHAKE_MS;
 
   /** @param onClosed called once, when the stream is closed */
@@ -171,8 +171,9 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
     stream.on('close', () => {
       this.#close();
       this.#cancelEarlyCheck?.();
-      // Cancelling the calls can take many turns on a busy member. Free the queued input and
-      // output now, because the memory budget no longer counts what an evicted connection holds.
+      // Free the queued input and output first, because cancelling the calls can take many event
+      // loop turns. If the memory budget has evicted this connection, the budget already counts
+      // that memory as free.
       this.#discardInput();
       for (const call of this.#calls.values()) {
         if (call.outgoing.bytes > 0) this.sender.discard(call);
@@ -240,7 +241,9 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
     }
   }
 
-  /** When the connection became idle (monotonic time in ms), or Infinity while it has a call. */
+  /**
+   * The monotonic time (ms) at which the connection became idle, or Infinity while it has a call.
+   */
   get idleSince(): number {
     return this.#calls.size === 0 ? this.#lastReceivedAt : Infinity;
   }
@@ -272,8 +275,8 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
    * not read.
    */
   #countMemory(): void {
-    // Count unsent bytes only while the stream is congested. They are released from the budget on
-    // `drain`, and a stream that is not congested never emits that event.
+    // Count unsent bytes only while the stream is congested. Otherwise they would stay charged to
+    // the budget, because the `drain` event releases them and only a congested stream emits it.
     const unsentBytes = this.#output.isCongested ? this.#stream.writableLength : 0;
     const bytes = this.#frames.heldBytes + this.#unreadBytes + unsentBytes;
     const more = bytes - this.#ownBytes;
@@ -294,8 +297,9 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
   /**
    * Whether streaming calls should slow down, based on the queued bytes of all calls.
    *
-   * By contrast, `hasRoom` counts only the queued replies of unary calls. Unread watch events must
-   * not hold up a read, because the client may wait for the read before it consumes those events.
+   * By contrast, `hasRoom` counts only the queued replies of unary calls. Queued watch events must
+   * not delay a unary call, because the client may wait for that call's reply before it consumes
+   * the events.
    */
   get isSlow(): boolean {
     return this.memory.isSlow(this.sender.queuedBytes);
@@ -304,7 +308,8 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
   /**
    * Authenticates the client from the headers of a request whose body has not fully arrived.
    * Authentication cannot wait for a complete request, because a client may interleave many large
-   * requests. Together, they could need more memory than an unauthenticated client may use.
+   * requests. Those requests could exceed the memory limit for unauthenticated clients before any
+   * of them is complete.
    */
   authenticateEarly(call: UnaryContext): void {
     if (this.memory.isAuthenticated) return;
@@ -433,7 +438,8 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
     if (!chunk) return;
     const { bytes } = chunk;
     this.receivedAt = chunk.receivedAt;
-    // Each call stores this time. V8 needs no allocation for it if it is a whole number.
+    // Round down, because every call stores `unreadMs`, and V8 can store a small integer without
+    // allocating memory.
     this.unreadMs = this.#isReadingAtOnce ? 0 : Math.floor(performance.now() - chunk.receivedAt);
     this.#unreadBytes -= bytes.length;
     const readBytes = this.#frames.push(bytes, this.memory.budget.scheduler);

@@ -28,7 +28,7 @@ const MAX_CONCURRENT_STREAMS = 32_768;
  */
 const CHECK_INTERVAL_MS = 100;
 
-/** A gRPC server. It does not listen itself, but serves connections that a listener accepted. */
+/** A gRPC server. It opens no port, but serves the connections that a listener has accepted. */
 export class GrpcServer {
   readonly #context: ServerContext;
   readonly #connections = new Set<ServerConnection>();

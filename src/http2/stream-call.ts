@@ -20,7 +20,7 @@ export class StreamCall extends Call implements ServerStream {
   #isWaiting = false;
   /** Cancels the wait for room in the memory budget. It is null unless the stream is waiting. */
   #stopWaiting: (() => void) | null = null;
-  /** Whether `hasRoom` was last called for a large message and returned true. */
+  /** True if the latest `hasRoom` call found room for more than SMALL_RESPONSE_BYTES. */
   #hadRoom = false;
   protected readonly waitingBytes = 0;
 

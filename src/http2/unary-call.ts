@@ -83,7 +83,8 @@ export class UnaryCall extends Call implements UnaryContext {
     this.setOver(failure?.code ?? Status.OK);
     this.#onCancel = null;
     const { sender, memory } = this.connection;
-    // The connection was evicted, so a queued response would be neither sent nor counted.
+    // Drop the response if the connection was evicted. It would never be sent, and would use memory
+    // that the budget does not count.
     if (memory.isClosed) return;
     if (!failure) {
       this.meter.onSent(response.length);

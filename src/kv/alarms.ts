@@ -9,7 +9,7 @@ import { hasPut } from './txn.js';
 
 /**
  * See AlarmType in proto/rpc.proto. A request to list alarms of the type `none` returns all NOSPACE
- * and CORRUPT alarms. These are the alarms that block writes.
+ * and CORRUPT alarms. Those two types block writes.
  */
 export const AlarmType = { none: 0, noSpace: 1, corrupt: 2, restored: 100, diverged: 101 } as const;
 export type AlarmType = (typeof AlarmType)[keyof typeof AlarmType];
@@ -102,8 +102,8 @@ export class AlarmTable {
   readonly #changed = new Map<string, KvWrite>();
 
   /**
-   * @param automaticRestore is defined while the alarm RESTORED is active. Unlike the other alarms,
-   *   RESTORED is stored in the StateRecord.
+   * @param automaticRestore the restore that raised the alarm RESTORED, or undefined if that alarm
+   *   is not active. Unlike the other alarms, RESTORED is stored in the StateRecord.
    */
   constructor(
     alarms: readonly Alarm[],

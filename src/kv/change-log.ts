@@ -83,9 +83,8 @@ export class ChangeLog {
     const { records } = this.mvcc;
     for (let sub = first; ; sub++) {
       this.#checkNotCompacted(revision);
-      // Every revision has at least one change, except the first revision and possibly the compact
-      // revision: a backup that was restored with --bump-revision starts at a compact revision that
-      // has no changes.
+      // Only two revisions can be without changes: the first revision and the compact revision. The
+      // compact revision has no changes after a backup was restored with --bump-revision.
       const mustExist = sub === 0 && revision > FIRST_REVISION && revision !== this.compactRevision;
       const kv = mustExist ? records.readOnce(revision, sub) : records.find(revision, sub);
       if (kv === null) return;
@@ -97,8 +96,9 @@ export class ChangeLog {
    * Returns a span that contains every change that `revision` made to a key range.
    *
    * If the range has fewer keys than the revision has changes, this method uses the index to find
-   * the shortest span. A watch on a few keys then does not have to read all of a revision that
-   * deletes a million keys. In all other cases, the span covers the whole revision.
+   * the shortest span. A watch on a few keys then does not have to read every change of a large
+   * revision, such as one that deletes a million keys. In all other cases, the span covers the
+   * whole revision.
    */
   *findSpan(
     from: KeyString,

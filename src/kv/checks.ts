@@ -185,14 +185,14 @@ const STOP = { break: 1 };
  * transactions. As in etcd, a branch must not put a key twice, and must not both put and delete the
  * same key.
  *
- * A request can contain many thousands of nested transactions. To keep merging their keys fast,
- * this class always copies the smaller set of keys into the larger one.
+ * A request can contain many thousands of nested transactions. To merge their keys quickly, this
+ * class always copies the smaller set of keys into the larger one.
  */
 class BranchChanges {
   #puts = new BTree<KeyString, true>(undefined, compareKeys);
   readonly #deletes = new KeySet();
 
-  /** Records a deletion. As in etcd, a deletion whose range has no end is not recorded. */
+  /** Records a deletion. As in etcd, a deletion of all keys from `key` onwards is not recorded. */
   delete(request: DeleteRangeRequest): void {
     if (request.rangeEnd !== FROM_KEY) this.#deletes.add(request);
   }

@@ -64,8 +64,8 @@ export interface Command {
   /** A random number below 2^48 that the proposing member chooses each time it starts. */
   readonly bootId: number;
   /**
-   * A counter below 2^53 that numbers the commands that the member has proposed since it last
-   * started. Each command gets a higher number than the previous one.
+   * A sequence number below 2^53. It increases with each command that the member proposes, and is
+   * reset when the member restarts.
    */
   readonly sequence: number;
   /** The encoded request as received from the client: PutRequest, DeleteRangeRequest, ... */

@@ -88,8 +88,8 @@ function compareStored(
 }
 
 /**
- * Returns the number in the condition, against which the key's field is compared. Returns 0 if the
- * field that is set in `targetUnion` does not match `target`.
+ * Returns the condition's numeric operand, such as the expected version. Returns 0 if the field
+ * that is set in `targetUnion` does not match `target`.
  */
 function givenNumber({ target, targetUnion }: Compare): number {
   const isMatching =

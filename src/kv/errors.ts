@@ -91,8 +91,8 @@ export function leaseNotFound(lease: bigint): KvError {
 }
 
 /**
- * The error for a command that this or another member does not understand. The command changes
- * nothing on any member.
+ * The error for a command that at least one member does not understand. The command changes nothing
+ * on any member.
  */
 export function notCapable(problem: string): KvError {
   return new KvError('KV_NOT_CAPABLE', `${problem}; upgrade all members to the same version`);

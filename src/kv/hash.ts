@@ -23,9 +23,9 @@ export interface KeySpaceHash {
 const EMPTY_HASH = 1_084_519_789;
 
 /**
- * Computes a hash of the history of all keys up to a revision, in steps. The hash covers exactly
- * the changes that remain once the compaction has finished, so it does not depend on how far the
- * compaction has progressed on this member.
+ * Computes a hash of the history of all keys up to a revision, in steps. If a compaction is in
+ * progress, the hash skips the changes that the compaction will remove. The result therefore does
+ * not depend on how far the compaction has progressed on this member.
  */
 export class HashRead {
   readonly #revision: number;

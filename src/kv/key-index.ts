@@ -14,8 +14,8 @@ const FAN_OUT = 64;
 /** The memory that a key needs in addition to its own bytes. */
 export const KEY_BYTES = 120;
 /**
- * The memory that the estimate counts for a deleted key. In reality, a deleted key needs as much
- * memory as an existing key.
+ * The number of bytes that each deleted key adds to the memory estimate. In reality, a deleted key
+ * needs as much memory as an existing key.
  *
  * The number is deliberately too low, because a compaction keeps the keys that were deleted at the
  * compact revision itself. If those keys were counted at their full size, the NOSPACE alarm might

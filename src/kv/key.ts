@@ -26,7 +26,7 @@ export const FROM_KEY: KeyString = '\0';
 
 /**
  * Takes the `key` and `range_end` fields of a request, and returns the exclusive end of their
- * range. Returns null if the range has no end.
+ * range. Returns null if the range includes all keys from `key` onwards.
  */
 export function exclusiveEnd(key: KeyString, rangeEnd: KeyString): KeyString | null {
   if (rangeEnd === '') return keyAfter(key);

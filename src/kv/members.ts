@@ -150,7 +150,8 @@ export interface MemberList {
  * Returns the reason why a change is not possible, or null if it is possible. The checks run in the
  * same order as in etcd.
  *
- * A self-managed member may have the same URL as another member, because addresses are reused.
+ * A self-managed member may have the same URL as another member, because a new replica can be given
+ * the address of a member that has not been removed yet.
  *
  * @param maxLearners the maximum number of learners. Self-managed learners and manually managed
  *   learners are counted separately
@@ -346,7 +347,8 @@ export class MemberTable {
    * incarnation.
    *
    * If two processes run on copies of one data directory, the incarnation check accepts only the
-   * process that publishes first. This works even if the two never contact the same member.
+   * process that publishes first. The check is part of the replicated state machine, so it works
+   * even if the two processes never contact the same member.
    */
   publish({
     id,
@@ -359,9 +361,10 @@ export class MemberTable {
   }: Omit<Member, 'peerURLs' | 'isLearner' | 'isRemoved' | 'management'>): void {
     const known = this.#members.get(id);
     if (known === undefined || isSuperseded(incarnation, known.incarnation)) return;
-    // This check uses the command version that the cluster had before this entry. Even if the entry
-    // raises the version, a member with an older build may apply the entry. Such a build does not
-    // record `zone` and `votersOption`, and all members must end up with the same state.
+    // This check uses the command version that the cluster had before this entry. The entry that
+    // raises the version may still be applied by an older build, which does not record `zone` and
+    // `votersOption`. Newer builds must omit them too, so that all members end up with the same
+    // state.
     const options = this.commandVersion >= SETTINGS_VERSION && { zone, votersOption };
     this.set({ ...known, name, clientURLs, commandVersion, incarnation, ...options });
     this.#onMembersChanged();

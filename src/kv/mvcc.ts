@@ -24,7 +24,7 @@ export const FIRST_REVISION = 1;
 export const OLDER_CHANGE_BYTES = 60;
 
 /**
- * V8 stores a number in a separate heap object if it is at least this large. This can affect two
+ * V8 stores each number that is at least this large in a separate heap object. This can affect two
  * numbers per key: its create revision and its mod revision.
  */
 export const BOXED_REVISION = 2 ** 31;

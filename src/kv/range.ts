@@ -28,8 +28,8 @@ const READS_PER_KEY = 2;
 const READ_STEP_BYTES = 128 * 1024;
 
 /**
- * A large range read encodes the keys collected so far as soon as their size or their number
- * reaches one of these limits.
+ * A large range is encoded in parts. A part is encoded once the collected keys reach this total
+ * size or this count.
  */
 const ENCODE_AFTER_BYTES = 2 * 1024 * 1024;
 const ENCODE_AFTER_KEYS = 3000;
@@ -167,8 +167,8 @@ const MAX_INSERTED_KEYS = 4;
 type SortField = number | Buffer;
 
 /**
- * A key that waits to be sorted. Its position in the history is not stored, because a compaction
- * shifts the positions.
+ * A key that waits to be sorted. The index of the selected version within `history` is not stored,
+ * because a compaction can change that index.
  */
 interface SelectedKey {
   readonly key: KeyString;
@@ -424,8 +424,8 @@ const PART_KEYS = 1_000;
 /** The maximum number of visited keys, including deleted ones. */
 const PART_VISITED_KEYS = 10_000;
 /**
- * The size limit for the returned keys and values. The last key of a part may take the part over
- * this limit.
+ * The size limit for the returned keys and values. A part may exceed this limit by the size of its
+ * last key and value.
  */
 const PART_BYTES = 1024 * 1024;
 

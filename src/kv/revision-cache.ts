@@ -36,8 +36,9 @@ export class RevisionCache {
    */
   #slots: Float64Array | null = null;
   /**
-   * The number of the segment that is being filled. An empty slot contains address 0, so the
-   * numbering starts high enough that address 0 appears to lie in an already discarded segment.
+   * The number of the segment that is being filled. The numbering starts at SEGMENTS, so that
+   * segment 0 counts as already discarded. An empty slot, which contains address 0, is then treated
+   * as a cache miss.
    */
   #newest = SEGMENTS;
   #freeBytes = 0;

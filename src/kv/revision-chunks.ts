@@ -127,8 +127,8 @@ export class RevisionChunks {
   #end = 0;
   #deletedChunks = 0;
   /**
-   * For each chunk that the latest write rewrites under a new key, maps the chunk's position to its
-   * former key.
+   * A chunk gets a new key when some of its changes are removed. For each such chunk in the latest
+   * batch of writes, this map holds the old key, indexed by the chunk's position.
    */
   readonly #replaced = new Map<number, Buffer>();
   /** The chunk that was read last. The next read often needs it too. */
@@ -195,8 +195,8 @@ export class RevisionChunks {
   }
 
   /**
-   * Builds the argument for KvStore.write. That method iterates over the argument only after all
-   * earlier writes have reached the store.
+   * Generates the writes to pass to KvStore.write. The store runs this generator only after all
+   * earlier writes have completed.
    *
    * @param removed the changes to remove. They must have been stored by those earlier writes
    */

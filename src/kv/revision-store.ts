@@ -175,8 +175,9 @@ export class RevisionStore implements RecordTotals {
   }
 
   /**
-   * Returns the encoded KeyValue of a change, or null if there is no such change. Unless a revision
-   * is compacted, its sub-revisions are numbered without gaps. The caller may keep the result.
+   * Returns the encoded KeyValue of a change, or null if there is no such change. Sub-revisions
+   * have no gaps until they are compacted, so a caller that reads them in order can stop at the
+   * first null. The caller may keep the result.
    *
    * @throws DamagedStoreError
    */
@@ -222,9 +223,9 @@ export class RevisionStore implements RecordTotals {
   }
 
   /**
-   * Like read(), but does not add the record to the cache. It is meant for computing a hash and for
-   * reading the history for a watch. If these tasks used read(), they would evict everything else
-   * from the cache. The caller may keep the result.
+   * Like read(), but does not add the record to the cache. Hash computations and watches use it to
+   * scan the history. If they used read(), they would evict everything else from the cache. The
+   * caller may keep the result.
    */
   readOnce(main: number, sub: number): Buffer {
     if (main >= this.#unflushedFrom) return this.#readUnflushed(main, sub);

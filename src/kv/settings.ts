@@ -7,9 +7,9 @@ export interface ClusterSettings {
    */
   readonly voters: number;
   /**
-   * The latest `--voters` value that all members agreed on. The field `voters` is set to the
-   * option's value only when the members agree on a new value, so an unchanged option does not undo
-   * a `setVoterCount` command.
+   * The latest `--voters` value that all members agreed on. It is copied to the field `voters` only
+   * when it changes. Otherwise, the option would keep overwriting a number that was set with a
+   * `setVoterCount` command.
    */
   readonly agreedVotersOption: number;
 }
@@ -29,8 +29,8 @@ export function settingsAfter(
 ): ClusterSettings {
   const voters = members.filter(({ isLearner }) => !isLearner);
   if (voters.some(({ votersOption }) => !votersOption)) return settings;
-  // Stopping members are ignored because they may never return, for example after a deployment was
-  // scaled down.
+  // Ignore members that are stopping, because they may never return, for example after a deployment
+  // was scaled down.
   const options = members
     .filter(({ management }) => !management?.isStopping)
     .flatMap(({ votersOption }) => votersOption || []);

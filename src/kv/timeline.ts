@@ -28,8 +28,9 @@ const EPOCH_MS = 1_735_689_600_000;
  */
 const LONG_REVISION = 10 ** 14;
 /**
- * A new timeline normally continues at a revision that is derived from the clock. If that would not
- * raise the revision, this amount is added to the highest known revision instead.
+ * A new timeline normally continues at a revision that is derived from the clock. If the derived
+ * revision is not above the highest known revision, this amount is added to the highest known
+ * revision instead.
  */
 const FALLBACK_RAISE = 1_000_000_000;
 
@@ -41,9 +42,10 @@ export interface TimelineRecord {
   /** See StateRecord in proto/store.proto. */
   readonly ancestorAuthVersions: readonly number[];
   /**
-   * The timelines of all backups that the cluster has restored or has considered for a restore.
-   * These timelines are not listed in `ancestors`, because their members may still be running with
-   * newer data, which they must not discard.
+   * The timelines of the latest backups that the cluster has restored or has considered for a
+   * restore. These timelines are not listed in `ancestors`, because the cluster that made a backup
+   * may still be running. If its timeline were listed there, its members would treat this cluster
+   * as their successor and give up their newer data.
    */
   readonly restoredFrom: readonly bigint[];
   /**
@@ -151,8 +153,8 @@ function lineageAfter(parent: TimelineRecord, cause: TimelineCause): Partial<Tim
  * @param nowMs milliseconds since 1970
  */
 export function raisedRevision(known: number, nowMs: number, logger: Logger): number {
-  // Release 0.2.0 raised revisions to the time in microseconds. If the known revision is that
-  // large, keep using microseconds.
+  // Release 0.2.0 used the Unix time in microseconds as the new revision. If `known` is large
+  // enough to have come from that release, keep using microseconds.
   const scaled =
     known < LONG_REVISION ? (nowMs - EPOCH_MS) * (MAX_WRITES_PER_SECOND / 1000) : nowMs * 1000;
   const revision = Math.floor(scaled);

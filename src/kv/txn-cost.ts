@@ -24,8 +24,8 @@ import type { StepBudget, Steps } from './steps.js';
  */
 
 /**
- * The maximum total size of the existing values that a transaction rewrites through puts with
- * `ignore_value`. The limit is larger than any single value.
+ * A put with `ignore_value` copies the key's existing value. This limits the total size of such
+ * copies in one transaction. The limit is larger than any single value.
  */
 const MAX_COPIED_BYTES = 64 * 1024 * 1024;
 /**
@@ -34,8 +34,8 @@ const MAX_COPIED_BYTES = 64 * 1024 * 1024;
  */
 const MAX_VISITED_KEYS = 5_000_000;
 /**
- * In a large store, a transaction may exceed MAX_VISITED_KEYS and visit up to this many times the
- * number of keys in the store.
+ * In a large store, the limit on visited keys is higher than MAX_VISITED_KEYS: it is the number of
+ * keys in the store multiplied by this factor.
  */
 const MAX_VISITS_OF_ALL_KEYS = 2;
 /**
@@ -48,15 +48,15 @@ export type Write = PutRequest | DeleteRangeRequest | TxnRequest;
 
 /**
  * To estimate how many bytes a transaction reads, the sizes of at most MEASURED_KEYS keys are
- * looked up. Each range may still look up MEASURED_KEYS_OF_RANGE keys after that allowance is used
- * up.
+ * looked up. Once that limit is reached, up to MEASURED_KEYS_OF_RANGE keys are looked up for each
+ * further range.
  */
 const MEASURED_KEYS = 10_000;
 const MEASURED_KEYS_OF_RANGE = 16;
 /**
- * If the worst case for a range is at most this many bytes, the estimate uses the worst case
- * instead of looking up the size of each key. A typical example is the read of the first key in a
- * lock's queue.
+ * If the upper bound on a range's size is at most this many bytes, the estimate uses the upper
+ * bound instead of looking up the size of each key. A typical example is the read of the first key
+ * in a lock's queue.
  */
 const UNMEASURED_BYTES = 16 * 1024;
 
@@ -86,9 +86,9 @@ export function costOfWrite(index: KeyIndex, write: Write, records: RecordTotals
   const cost = new TxnCost(index, txn, true);
   const { copiedBytes, refusal } = cost;
   // Each client that waits for a busy lock visits all keys that were deleted from the lock's queue
-  // since the last compaction. That cost must not limit the number of waiting clients, so subtract
-  // the deleted keys of one range: the range that has the most. Deleted keys in all other ranges
-  // count, even if the ranges overlap.
+  // since the last compaction. That cost must not limit the number of waiting clients, so ignore
+  // the deleted keys in the one range that contains the most of them. Deleted keys in all other
+  // ranges count, even if the ranges overlap.
   const visitedKeys = Math.max(0, cost.visitedKeys - cost.mostDeletedKeys);
   const readBytes = Math.min(new ValueReads(index, records).of(txn), MAX_TXN_BYTES);
   return { copiedBytes, visitedKeys, readBytes, refusal };
@@ -288,9 +288,9 @@ function costlierBranch(
 }
 
 /**
- * Returns the number of existing keys after which a range stops scanning. A range at an older
- * revision never stops early. It must visit all its keys to report their count, because the index
- * can count keys only at the current revision.
+ * Returns how many existing keys a range request visits at most. A request for an older revision
+ * never stops early. It must visit all its keys to report their count, because the index can count
+ * keys only at the current revision.
  */
 function maxVisitedKeys(range: RangeRequest): number {
   if (range.revision > 0) return Infinity;

@@ -201,8 +201,9 @@ function* readOnlyTxn(
         ? [readRange(mvcc, one.value, start.revision, limit, budget)]
         : [],
     );
-  // Open the ranges of both branches before evaluating the conditions. Each range takes its key
-  // count from the index, and the index can provide that count only until the next write.
+  // Open the ranges of both branches before evaluating the conditions. Each range gets its key
+  // count from the index, which can count keys only at the newest revision, and writes may be
+  // applied while the conditions are evaluated.
   const [success, failure] = [begin(request.success), begin(request.failure)];
   const branch = yield* selectBranch(mvcc, request, start.revision, budget);
   checkOperations(mvcc, branch, start);

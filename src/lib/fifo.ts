@@ -22,7 +22,7 @@ export class Fifo<T> {
     const { first } = this;
     if (this.length === 0) return undefined;
     this.#items[this.#at++] = undefined;
-    // Moving the items is expensive, so a short queue does it only now and then.
+    // Moving the items to the front of the array is expensive, so wait until enough slots are free.
     if (this.#at < MIN_SHIFTED || 2 * this.#at < this.#items.length) return first;
     this.#items.copyWithin(0, this.#at);
     this.#items.length -= this.#at;

@@ -11,7 +11,8 @@ export const IS_WINDOWS = process.platform === 'win32';
  * durable.
  *
  * Windows can sync only files that are open for writing, and documents no way to sync a directory.
- * NTFS records directory changes in its journal, in order.
+ * On Windows, this function therefore skips directories and relies on NTFS, which journals
+ * directory changes in order.
  */
 export async function syncFile(path: string): Promise<void> {
   if (IS_WINDOWS && (await stat(path)).isDirectory()) return;
@@ -56,8 +57,8 @@ export const PARTIAL = '.part';
 
 /**
  * Replaces the file at `path` atomically and durably. The `write` callback fills a temporary file
- * in the same directory. Only the file's owner can read it. If anything fails, the temporary file
- * is removed.
+ * in the same directory. The file is readable only by its owner. If anything fails, the temporary
+ * file is removed.
  */
 export async function replaceFile(
   path: string,

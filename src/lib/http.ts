@@ -7,8 +7,9 @@ import type { SecureContext } from 'node:tls';
 import { lookupUntil } from './names.js';
 
 /**
- * Node's global agents have the same options. We do not use the global agents, because with
- * `NODE_USE_ENV_PROXY` they send all requests through a proxy, even requests for credentials.
+ * The same options that Node's global agents use. We create our own agents, because with
+ * `NODE_USE_ENV_PROXY` the global agents send all requests through a proxy, even requests for
+ * credentials.
  */
 const AGENT_OPTIONS = { keepAlive: true, timeout: 5_000 };
 const PLAIN = { request: plainRequest, agent: new PlainAgent(AGENT_OPTIONS) };

@@ -4,15 +4,15 @@
  * compares the limits in this file with the deployments in config/.
  */
 
-/** How long a stopping member tries to hand over its vote. */
+/** How long a stopping member tries to have another member replace it as a voter. */
 export const MAX_HAND_OVER_MS = 15_000;
 /** How long a stopping member waits for the object store to discard an incomplete backup upload. */
 export const DISCARD_UPLOAD_MS = 2_000;
 /** How long a stopping member waits for the collector to receive the last traces. */
 export const FLUSH_TRACES_MS = 1_000;
 /**
- * The extra time that the daemon has to stop, in addition to --shutdown-grace. When both have
- * passed, it gives up on a graceful shutdown and exits.
+ * If the daemon has not stopped within --shutdown-grace plus this margin, it gives up on a graceful
+ * shutdown and exits.
  */
 export const STOP_MARGIN_MS = MAX_HAND_OVER_MS + DISCARD_UPLOAD_MS + FLUSH_TRACES_MS;
 
@@ -21,25 +21,25 @@ export const STOP_MARGIN_MS = MAX_HAND_OVER_MS + DISCARD_UPLOAD_MS + FLUSH_TRACE
  */
 export const MAX_UNREACHABLE_MS = 15_000;
 /**
- * How long a stopping embedded member waits for closing nodes to disconnect. The member keeps
- * serving their requests during the wait.
+ * How long a stopping embedded member waits for nodes that are shutting down. The member keeps
+ * serving their requests until they disconnect or this time is up.
  */
 export const CLOSING_WAIT_MS = 5_000;
 /**
  * How long a stopping embedded member waits for calls in flight to finish. This wait begins after
- * the wait for closing nodes (see CLOSING_WAIT_MS). New calls are held back until the next process
- * takes over the member.
+ * the wait described at CLOSING_WAIT_MS. New calls are held back until the next process takes over
+ * the member.
  */
 export const DRAIN_WAIT_MS = 1_000;
 const THREAD_EXIT_MS = 1_000;
 /**
- * The extra time that an embedded node has to close, in addition to shutdownGraceMs. When both have
- * passed, its `close` method gives up.
+ * If an embedded node has not closed within shutdownGraceMs plus this margin, its `close` method
+ * gives up.
  */
 export const CLOSE_MARGIN_MS = CLOSING_WAIT_MS + DRAIN_WAIT_MS + STOP_MARGIN_MS + THREAD_EXIT_MS;
 
 /**
- * The timeout for a call to the function that the application provides to discover its replicas.
+ * The timeout for one call to the application's replica discovery function.
  */
 export const DISCOVERY_TIMEOUT_MS = 10_000;
 
@@ -47,8 +47,8 @@ export const DISCOVERY_TIMEOUT_MS = 10_000;
 export const MIN_FREE_BYTES = 128 * 1024 * 1024;
 /**
  * A member tries to keep a reserve of free disk space. If less than this fraction of the reserve is
- * left, the member stops, unless the cluster needs it for a majority. The space that is left at
- * that point is still enough for most LevelDB compactions.
+ * left, the member stops, provided that the cluster keeps a majority without the member. The space
+ * that is left at that point is still enough for most LevelDB compactions.
  */
 export const STOP_PART = 0.5;
 /**
@@ -82,7 +82,7 @@ export const MAX_PASSWORD_BYTES = 72;
  */
 export const CACHE_BYTES = 64 * 1024 * 1024;
 /**
- * When a member's unflushed changes reach this many bytes, it waits for a flush before it applies
+ * When the unflushed changes reach this many bytes, the member waits for a flush before it applies
  * more entries. The limit keeps LevelDB batches small. Large batches are a problem because a
  * growing batch is copied each time its size doubles. The copy blocks the event loop and can take 1
  * ms per MiB.

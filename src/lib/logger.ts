@@ -2,7 +2,7 @@ import { performance } from 'node:perf_hooks';
 import { rule } from './options.js';
 
 /**
- * The methods of a pino logger that raftkv uses. Messages are fixed lower-case phrases, and
+ * The methods of a pino logger that raftkv uses. Each message is a constant lower-case phrase, and
  * variable values belong in the fields.
  */
 export interface Logger {
@@ -22,7 +22,7 @@ export interface Logger {
 
 /**
  * A logger that takes the message first, such as `console`. It receives no debug lines, because
- * `console` has no level that could hide them.
+ * `console` has no log level setting and would print them all.
  */
 export interface ConsoleLogger {
   /** Normal events, such as a new leader. */

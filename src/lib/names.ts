@@ -32,8 +32,8 @@ const IPV6_GRACE_MS = 250;
  */
 const RESOLVER_LIFE_MS = 10_000;
 /**
- * The error codes with which DNS says that there is no such record. This file calls such an answer
- * a denial.
+ * The DNS error codes that mean that there is no such record. This file calls such an answer a
+ * denial.
  */
 const DENIALS: readonly unknown[] = ['ENOTFOUND', 'ENODATA', 'EBADNAME'];
 /** Matches the names that always mean this machine (RFC 6761, 6.3). */
@@ -222,8 +222,8 @@ function askDns<T>(query: Query<T>, cancel: AbortSignal): Promise<T[]> {
     const waitMs = turn < servers.length ? NEXT_SERVER_MS : timeoutMs;
     if (await Promise.race([isAnswered, sleep(waitMs, false, { ref: false })])) return own;
     // If a later server returns records, accept them at once. If it returns a denial, accept the
-    // denial only after the current server has failed. The current server is slow, but it may be
-    // the only one that knows the name.
+    // denial only after the current server has failed. Although the current server is slow, it may
+    // be the only server that knows the name.
     const later = askFrom(turn + 1);
     const inOrder = async () => ((await isAnswered) ? own : later);
     return Promise.race([inOrder(), later.catch(inOrder)]);

@@ -66,7 +66,7 @@ export function problemWith(what: string, value: unknown, { accepts, expected }:
 }
 
 /**
- * Describes what is wrong with the options that were passed to `owner`, for an error message.
+ * Describes what is wrong with the options of the API call named `owner`, for an error message.
  * Returns null if they are valid.
  * @param options the options object, or `undefined` if none was passed
  */
@@ -94,8 +94,8 @@ function problemWithOptions(
 }
 
 /**
- * Returns a function that checks the options passed to `owner`. If they are invalid, that function
- * throws an error created by `createError`.
+ * Returns a function that checks the options of an API call, whose name is given as `owner`. If the
+ * options are invalid, the check throws an error created by `createError`.
  */
 export function optionsCheck(createError: (problem: string) => Error) {
   return (owner: string, options: unknown, rules: Readonly<Record<string, Rule>>): void => {

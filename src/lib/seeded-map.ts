@@ -50,10 +50,11 @@ const KEPT_BUCKETS = 128;
  *
  * - For untrusted keys. V8 does not seed the hash of numbers, so a client could put all keys of a
  *   Map into one bucket.
- * - For requests in flight, which are constantly added and deleted. After some deletions, a Map
- *   replaces its internal table, and the old table still refers to its entries and to the next
- *   table. So once one table is in the garbage collector's old generation, all later tables survive
- *   until a full collection, and V8 enlarges the young generation for them.
+ * - For requests in flight, which are constantly added and deleted. A Map wastes memory in this
+ *   case. It often replaces its internal table, and each discarded table keeps references to its
+ *   entries and to its successor. Once one table is in the garbage collector's old generation, it
+ *   keeps all its successors alive until a full collection. V8 reacts to the many surviving objects
+ *   by enlarging the young generation.
  */
 export class SeededMap<K extends number | bigint, V extends NonNullable<unknown> | null> {
   #buckets = new Array<Entry<K, V> | undefined>(MIN_BUCKETS);

@@ -54,9 +54,9 @@ export interface Location {
 
 /**
  * Returns the host in the member's first peer URL. This host identifies the machine better than the
- * operating system's host name, for two reasons. Containers that publish their ports on the same
- * machine have the same host in their URLs. Also, the URL is known even for a member that has never
- * started.
+ * operating system's host name, for two reasons. First, containers that publish their ports on one
+ * machine have different host names, but the same host in their URLs. Second, the URL is known even
+ * for a member that has never started.
  */
 export function hostOf({ peerURLs: [url = ''] }: Location): string {
   return /^https?:\/\/(.+):\d+/i.exec(url)?.[1] ?? 'localhost';

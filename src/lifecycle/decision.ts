@@ -32,8 +32,8 @@ export interface StaticPolicy {
   readonly kind: 'static';
   readonly state: 'new' | 'existing';
   /**
-   * The parsed value of `--initial-cluster`, or an error if the value is invalid. Only a process
-   * without data reports the error.
+   * The parsed value of `--initial-cluster`, or an error if the value is invalid. The error is
+   * reported only if the process has no data yet.
    */
   readonly bootstrap: Bootstrap | ConfigError;
 }
@@ -169,8 +169,8 @@ export interface Stay {
    */
   readonly outdatedRepair: SurveyAnswer | undefined;
   /**
-   * A member of a different cluster that has a leader. This field is set only while this member's
-   * own cluster has no majority.
+   * An answer from a different cluster, in which there is a leader. This field is set only while
+   * this member's own cluster has no majority.
    */
   readonly otherLeader: SurveyAnswer | undefined;
 }

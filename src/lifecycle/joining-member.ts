@@ -69,8 +69,8 @@ interface JoiningMemberParts extends Environment {
  * replicas for a new cluster) and one bootstrapper (the replica that creates the cluster). A
  * replica that agrees to a different proposal or bootstrapper chooses a new random id. If its
  * former bootstrapper was merely slow, or returns after a crash, that bootstrapper knows only the
- * old id and cannot count the replica as a member. A bootstrapper that has lost all its replicas in
- * this way has no majority, except in a cluster that is configured to have a single voter.
+ * old id and cannot count the replica as a member. Once all the other replicas have new ids, the
+ * former bootstrapper cannot reach a majority, unless it is configured to be the only voter.
  */
 export class JoiningMember {
   #id: bigint;

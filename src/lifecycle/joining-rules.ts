@@ -163,8 +163,8 @@ function obstacleToBootstrap(
   const { voters } = policy;
   if (urls.length >= voters) return null;
   // If a load balancer may be involved, do not advise lowering the number of voters. The balancer
-  // may hide the other replicas by always choosing the same one, and each replica would then
-  // bootstrap its own cluster.
+  // may hide the other replicas by always choosing the same one. With fewer voters required, each
+  // replica could bootstrap its own cluster.
   const [forwarded] = indirect;
   const otherwise = forwarded
     ? `. If ${forwarded.url} is a load balancer, ${EACH_ADDRESS}`
@@ -176,9 +176,9 @@ function obstacleToBootstrap(
 }
 
 /**
- * Whether different replicas take turns answering at `url`. The answering replica must have changed
- * more than once, because a single change may only mean that another replica has taken over the
- * address.
+ * Whether different replicas take turns answering at `url`. Returns true only if the answering
+ * replica has changed at least twice, because a single change also occurs when a new replica takes
+ * over the address.
  */
 function isLoadBalancer(url: string, recent: readonly SurveyAnswer[]): boolean {
   const replicas = recent.filter((answer) => answer.url === url).map(primaryUrl);

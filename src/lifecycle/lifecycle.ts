@@ -25,8 +25,8 @@ import { survey } from './survey.js';
 
 /**
  * The states in which a process can be when it has no member. The diagram in
- * docs/design/lifecycle.md shows them, together with `joining`, `starting` and `running`, which
- * follow `opening`.
+ * docs/design/lifecycle.md shows them. It also shows the states that come after `opening`:
+ * `joining`, `starting` and `running`.
  */
 type State =
   /** Opens the data directory, and repairs the cluster if an operator has asked for it. */
@@ -103,9 +103,9 @@ export class Lifecycle<Served> {
    */
   #formerPeerUrls: readonly string[] = [];
   /**
-   * The latest member, which `stop` uses to detect that it has cancelled a repair. The field is set
-   * to null just before a repair begins. If it holds a member that has accepted a repair, that
-   * repair has therefore not begun.
+   * The latest member. The field is cleared just before a repair begins. So if `stop` finds a
+   * member here that has accepted a repair request, the repair never began, and `stop` logs that it
+   * was cancelled.
    */
   #member: Member | null = null;
 
@@ -273,8 +273,9 @@ export class Lifecycle<Served> {
     const next = this.#stateAfter(error, isEmpty ? 'empty' : 'running');
     // Report the failure without closing anything first, because closing can hang on a failed disk.
     if (next.name === 'failed') return onFailure(asError(error));
-    // Do not start another member if the process is stopping. This happens with `leavesOnStop`: the
-    // stopping member is removed from the cluster, and ends as soon as it applies that removal.
+    // Do not start another member if the process is stopping. A member can end during a shutdown if
+    // `leavesOnStop` is set: it is removed from the cluster, and ends as soon as it applies that
+    // removal.
     if (signal.aborted) return;
     // Forget the peers if the data were superseded, because this replica may then be a copy of
     // another replica. A copy may join the original's cluster only if the copy's own discovery

@@ -37,7 +37,7 @@ import {
  */
 export function decideForMember(state: MemberState, all: Survey, policy: Policy): MemberDecision {
   const { own, unconfirmedPeers } = state;
-  // If this member may be a copy, use only the answers from addresses that its discovery shows.
+  // If this member may be running on copied data, use only the answers from discovered addresses.
   const found = unconfirmedPeers.length > 0 ? { ...all, answers: all.discovered } : all;
   const members = found.answers.filter(hasCluster);
   const peers = peersIn(state, members);
@@ -71,10 +71,10 @@ export function decideForMember(state: MemberState, all: Survey, policy: Policy)
   return {
     kind: 'stay',
     peers: peers.map(({ id, peerURLs }) => ({ id, peerURLs })),
-    // A peer confirms that this member is in its original cluster only if the peer was in the
-    // member list when this member started, and still runs at its listed address. A peer that has
-    // moved may itself be a copy, and a peer that was added later may have joined a cluster of
-    // copies.
+    // This member may be running on a copy of a data directory. A peer confirms that this member is
+    // in its original cluster only if the peer was in the member list when this member started, and
+    // still runs at its listed address. A peer that has moved may itself be a copy, and a peer that
+    // was added later may have joined a cluster of copies.
     isConfirmed: peers.some(
       (peer) => unconfirmedPeers.includes(peer.id) && !hasMoved(peer, peer.cluster.members),
     ),
@@ -114,7 +114,8 @@ function hasOutdatedUsers({ own, authVersion }: MemberState, { cluster }: Member
  *
  * A repair is ignored if the member that performed it is also running in this cluster. Such a
  * repair must have been made from a copy of that member's data, because a repair takes the member
- * out of its old cluster. A repair is also ignored if it used outdated users and roles.
+ * out of its old cluster. A repair is also ignored if the data that it started from had older users
+ * and roles than this member has.
  */
 function whyReplaced(state: MemberState, repairs: MemberAnswer[], peers: MemberAnswer[]) {
   const running = peers.map(({ id }) => id);
@@ -164,8 +165,8 @@ function whyRemoved({ own }: MemberState, members: MemberAnswer[]) {
  * peer in its cluster reports a leader, and a newer cluster has a leader.
  *
  * The cluster with the higher revision is the newer one, because a cluster that runs without
- * `dataDir` derives its first revision from the clock. The comparison keeps this member from
- * leaving for an older, left-over cluster, which elects a leader at once if it has a single voter.
+ * `dataDir` derives its first revision from the clock. Having a leader does not show that a cluster
+ * is newer, because a left-over cluster with a single voter also elects a leader at once.
  */
 function whyLeftOver(
   { own, hasHadLeader }: MemberState,
@@ -237,7 +238,8 @@ function findSecondCluster({ own }: MemberState, { discovered, withOwnId }: Surv
     [...discovered, ...withOwnId]
       .filter(hasCluster)
       // If this cluster was created by a repair, ignore leaderless members of the old cluster,
-      // because they need a moment to notice the repair.
+      // because they may not have noticed the repair yet, and will leave the old cluster when they
+      // do.
       .filter((other) => hasLeader(other) || relate(own.cluster, other.cluster) !== 'predecessor')
       .find(({ cluster }) => isEstablished(cluster) && !isSameCluster(own.cluster, cluster))
   );

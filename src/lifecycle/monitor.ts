@@ -243,8 +243,8 @@ export class MemberMonitor {
     const { auth, consensus, identity, electionTimeoutMs } = member;
     const { lastIndex } = consensus.log;
     // A member that holds only restored data has nothing to lose if the restore was automatic,
-    // because an automatic restore can be repeated. After a manual restore, no member record has
-    // the field `management`.
+    // because an automatic restore can be repeated. The field `management` tells the two kinds
+    // apart: after a manual restore, no member record has it.
     const isRestored =
       identity.timeline.origin !== 0n && member.members().some(({ management }) => management);
     this.#observeLeader();

@@ -13,9 +13,9 @@ import { allUrls } from './survey.js';
  * another member, the original.
  *
  * A replica calls its peers at their discovered addresses until the replica has a leader and is in
- * the member list with its current URLs. This rule lets any two members connect, because a
- * connection in one direction is enough: either the member list has the current URLs of both, or
- * the member that has moved finds the other through discovery.
+ * the member list with its current URLs. Under this rule, any two members can connect. If neither
+ * has moved, the member list has the URLs of both. If one has moved, it finds the other through
+ * discovery, and a connection in one direction is enough.
  *
  * A replica that starts at a new address may be a clone. Such a replica treats all its peers as
  * unconfirmed, and calls only the peers that discovery finds. This restriction ends when discovery
@@ -70,8 +70,8 @@ export class PeerAddresses {
   }
 
   /**
-   * The peers that this member must not call, because it may be a clone and has not discovered them
-   * yet. Empty if this member is not suspected of being a clone.
+   * The peers that this member must not call yet. A member that may be a clone calls a peer only
+   * after discovering it through `--join`. For any other member, the list is empty.
    */
   get #missing(): bigint[] {
     const listed = this.#mayBeClone ? this.listed.map(({ id }) => id) : [];

@@ -60,8 +60,8 @@ export interface LifecyclePorts<Served> extends Environment {
    */
   readonly onRestarted: () => void;
   /**
-   * Called if the process fails permanently. A failure before the first member has started makes
-   * `Lifecycle.start` reject instead.
+   * Called if the process fails permanently. If the first member has not started yet,
+   * `Lifecycle.start` rejects instead.
    */
   readonly onFailure: (error: Error) => void;
 }
@@ -89,7 +89,7 @@ export interface Network {
 /** The network ports on which a process listens while it is not running a member. */
 export interface WaitingPorts {
   /**
-   * Writes the reason why the process is waiting to the log, and shows it in the readiness probe.
+   * Logs why the process is waiting, and shows the reason in the readiness probe.
    */
   report(reason: string): Promise<void>;
   /**
@@ -127,6 +127,8 @@ export interface MemberHost<Served> {
 
 export interface MemberSignals {
   readonly failed: AbortSignal;
-  /** Aborted before the member hands over its vote and its leadership. */
+  /**
+   * Aborted when the member begins to stop, before other members replace it as voter and leader.
+   */
   readonly stopping: AbortSignal;
 }

@@ -25,8 +25,8 @@ import { allUrls, ask, type Discovery } from './survey.js';
 
 /**
  * A repair adds this amount to the member's last incarnation number, so that the next incarnation
- * number is higher than any in the log. A data directory that is an older copy needs this margin,
- * because the log may hold later incarnations than the directory has recorded.
+ * number is higher than any in the log. The margin is needed if the data directory is an older
+ * copy, because the log may then hold later incarnations than the directory has recorded.
  */
 const SKIPPED_INCARNATIONS = 2 ** 32;
 
@@ -79,8 +79,8 @@ export async function repairIfDue(
 
 /**
  * Prevents a second repair by recording that `--force-new-cluster` has already been used. This is
- * needed because a replica that rejoins gets a new member marker file, which has no record of the
- * earlier repair.
+ * needed because a replica that rejoins gets a new marker file, which has no record of the earlier
+ * repair.
  *
  * Call this for each member that starts while the flag is set, before the member receives data.
  */
@@ -159,7 +159,8 @@ async function keepOnlyMember(
   { wallClock, logger }: RepairParts,
 ): Promise<number> {
   // Read the version of the users and roles before replaying the log. The repair was authorized
-  // against this version, and the entries that are replayed next may never have been committed.
+  // against this version. The replay could raise the version by applying entries that were never
+  // committed.
   const authVersion = keySpace.kv.auth.version;
   const unapplied = loaded.entries.filter(({ index }) => index > keySpace.kv.appliedIndex);
   const kv = await replay(keySpace.kv, unapplied, requireSupported, () => keySpace.reopen());

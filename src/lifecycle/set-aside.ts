@@ -31,8 +31,8 @@ export interface DataFolders extends Pick<Disk, 'writeFile'> {
 }
 
 /**
- * Records that the replica has seen this cluster. From then on the replica never bootstraps a
- * cluster, until an operator declares the recorded cluster lost.
+ * Records that the replica has seen this cluster. The replica then refuses to bootstrap a cluster
+ * until an operator declares the recorded cluster lost.
  */
 export function recordSeenCluster(disk: Pick<Disk, 'writeFile'>, clusterId: bigint): Promise<void> {
   return disk.writeFile(SEEN_CLUSTER_FILE, Buffer.from(`${formatId(clusterId)}\n`));

@@ -30,8 +30,8 @@ import {
 } from './survey.js';
 
 /**
- * If a member still has no leader this many election timeouts after it started, the member checks
- * whether its data directory and its peers belong to different clusters.
+ * How many election timeouts a member waits for a leader after it starts. If there is still no
+ * leader, the member checks whether its data directory and its peers belong to different clusters.
  */
 const LEADERLESS_TIMEOUTS = 5;
 
@@ -149,8 +149,9 @@ function findWrongDirectory(
 }
 
 /**
- * When all members have answered that they have no data, the member that has the newest backup
- * restores that backup. Returns null if no member has a backup.
+ * Decides whether this member restores a backup or waits. The member with the newest backup
+ * restores it, once all members have answered that they have no data. Returns null if no member has
+ * a backup.
  */
 function restore(own: Replica, { answers }: Survey, { members, memberId }: Bootstrap) {
   const silent = members.filter(
@@ -220,8 +221,8 @@ function requireNewCluster(answers: readonly MemberAnswer[], initial: Bootstrap)
           'start it with --initial-cluster-state existing',
       );
     }
-    // Ignore what another cluster knows about this member, as long as the initial members that are
-    // not in other clusters can form a majority.
+    // Skip the two checks below for an answer from another cluster, as long as enough initial
+    // members remain to form a majority in this member's cluster.
     if (!isSame && !isOutnumbered) continue;
     if (own) requireUnstarted(own);
     if (cluster.removedIds.includes(memberId)) {
@@ -235,8 +236,8 @@ function requireNewCluster(answers: readonly MemberAnswer[], initial: Bootstrap)
 
 /**
  * Returns an error if an initial member belongs to another cluster. The check is skipped if this
- * member's cluster is already running, because this member is then only starting late and cannot
- * bootstrap a second cluster.
+ * member's cluster is already running, because a member that starts late joins the running cluster
+ * and cannot bootstrap a second one.
  */
 function findOtherCluster(answers: readonly MemberAnswer[], clusterId: bigint) {
   const [other] = fromOtherClusters(clusterId, answers);
@@ -286,8 +287,8 @@ function joinExisting({ answers, gaps }: Survey, initial: Bootstrap): JoiningDec
   });
   // Each entry of `matching` comes from a peer that lists a member (`own`) with this process's
   // URLs. A lagging peer may still list a former member with the same URLs, so prefer a member that
-  // has never started, which is recognized by its empty name. If another peer reports that the
-  // chosen member has already started, `requireUnstarted` below throws.
+  // has never started (its name is empty). If another peer reports that the chosen member has
+  // already started, `requireUnstarted` below throws.
   const added = matching.find(({ own }) => own.name === '') ?? matching[0];
   if (added === undefined) {
     const reason =

@@ -44,10 +44,10 @@ export class SurveyReport {
 
   /**
    * Reports the result of a routine survey. Each member reports problems with its own `--join`
-   * option, which would affect the next bootstrap.
+   * option, because they would affect the next bootstrap.
    *
-   * The leader also reports a second cluster (a split brain). Both clusters then keep running,
-   * because only an operator can choose between them.
+   * If the survey finds a second cluster (a split brain), the leader reports that too. Both
+   * clusters keep running, because only an operator can choose between them.
    */
   onRoutineSurvey({ undiscovered, secondCluster }: Stay, gaps: readonly string[]): void {
     const { member, log } = this;

@@ -97,9 +97,9 @@ export function ask(urls: readonly string[], describe: Discovery['describe'], ow
 }
 
 /**
- * Whether any process has answered. An answer shows that the network works. Call this before
- * checking whether this machine has a new address, because the routing table shows the wrong
- * interface while a link is down.
+ * Whether any process has answered, which shows that the network works. Check for a new address of
+ * this machine only if this returns true. While a link is down, the routing table points to another
+ * interface, so the address would appear to have changed.
  */
 export function hasAnswers({ answers, withOwnId }: Survey): boolean {
   return answers.length + withOwnId.length > 0;

@@ -75,9 +75,9 @@ export interface MemberApi {
    * has applied every entry that was committed an election timeout ago or earlier, and also every
    * later entry that its followers may already know to be committed.
    *
-   * While this is true, a lease that exists on this member cannot have expired. Even a leader that
-   * has just replaced this member cannot have expired it, because a new leader extends all leases
-   * by an election timeout.
+   * While this is true, a lease that exists on this member cannot have expired. That holds even if
+   * another member has just become the leader, because a new leader extends all leases by an
+   * election timeout.
    */
   readonly isUpToDate: boolean;
   /**
@@ -114,8 +114,8 @@ export interface MemberApi {
   linearizableRead(call?: RequestContext): Promise<void>;
 
   /**
-   * Starts a watch. The listener is not called before this returns. The watch ends with `cancel`,
-   * `onCompacted` or `onFailed`.
+   * Starts a watch. The listener is not called before this returns. The watch ends when the caller
+   * cancels it, or when the listener receives `onCompacted` or `onFailed`.
    *
    * @throws MemberError MEMBER_STOPPED
    */

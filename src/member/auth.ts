@@ -11,8 +11,9 @@ import type { MemberContext } from './context.js';
  */
 export class MemberAuth {
   /**
-   * The progress of `isBehind`: the term of its search, the last log index that it has examined,
-   * and the index of the latest examined entry that changes users or roles.
+   * `isBehind` searches the log for entries that change users or roles. These fields record the
+   * Raft term in which it last searched, the last index it examined, and the index of the latest
+   * match.
    */
   #term = 0;
   #searchedIndex = 0;
@@ -37,7 +38,7 @@ export class MemberAuth {
   }
 
   /**
-   * Returns the user of a simple token, and restarts the lifetime of the token. Returns null if
+   * Returns the user to whom a simple token was issued, and resets the token's TTL. Returns null if
    * this member does not know the token. In that case another member may have just issued the
    * token, so the caller should try again after a linearizable read.
    */
@@ -56,9 +57,9 @@ export class MemberAuth {
   }
 
   /**
-   * Whether this member is the leader and has not yet applied a change to users or roles that a
-   * follower may already have confirmed to a client. The caller can wait for that change with a
-   * linearizable read.
+   * Whether this member is the leader and still has to apply a change to users or roles. A follower
+   * may already have applied the change and confirmed it to a client. The caller can wait for the
+   * change with a linearizable read.
    *
    * This getter runs for every client request, so it remembers its progress and examines each log
    * entry at most once.

@@ -99,7 +99,7 @@ export interface WatchRequest {
   readonly noPut: boolean;
   readonly noDelete: boolean;
   /**
-   * The client that created the watch. Watches of different owners take turns reading the history.
+   * The client that created the watch. Watches of different clients take turns reading the history.
    * The field is absent if the member itself created the watch.
    */
   readonly owner?: Owner;

@@ -22,8 +22,8 @@ export function requireUpToDate(used: number, understood = COMMAND_VERSION): voi
 
 /**
  * Like `requireUpToDate`, but also throws if the version is too old. This can happen with data
- * written by 0.2.0. That release stores version 1 until the member has received the data of its
- * cluster and all initial members have started.
+ * written by 0.2.0. That release records command version 1 until the member has received the data
+ * of its cluster and all initial members have started.
  *
  * @throws MemberError MEMBER_OUTDATED, MEMBER_CLUSTER_OUTDATED
  */

@@ -12,7 +12,10 @@ export interface MembershipChange {
   readonly reason: string;
 }
 
-/** The environment of a member: clock, disk, network, and callbacks of its owner. */
+/**
+ * The environment of a member: clock, disk, network, and callbacks into the code that runs the
+ * member.
+ */
 export interface Environment {
   readonly clock: Clock;
   readonly random: Random;

@@ -175,7 +175,7 @@ export class KeySpace {
    * up to `index`.
    */
   damage: { readonly error: Error; readonly index: LogIndex } | null = null;
-  /** Called when a read finds damage after the start. The member must stop. */
+  /** Called when a read finds damage while the member is running. The member must stop. */
   onDamage: (error: MemberError) => void = () => {};
   readonly views = new OpenViews();
   /**
@@ -198,8 +198,9 @@ export class KeySpace {
    * If damage was recorded, writes a snapshot of the member's own database into a new database.
    * This copying verifies every record, and builds the filters and indexes of LevelDB again.
    *
-   * The member tries this copy before it asks the leader for a snapshot. Otherwise one read error
-   * on a shared disk could leave all members waiting for a snapshot that none of them can send.
+   * The member tries to make this copy before it asks the leader for a snapshot. Otherwise one read
+   * error on a shared disk could leave all members waiting for a snapshot that none of them can
+   * send.
    *
    * @param isAlone true if no other member can send a snapshot. If it is false, a failed copy is
    *   only logged, and the damage stays recorded
@@ -340,8 +341,8 @@ export class KeySpace {
   }
 
   /**
-   * Like `loadSnapshot`, but for a restore: called once the last step of the restore has been
-   * flushed. Loading the database again completes the restore.
+   * Completes a restore by loading the database again. Called once the last step of the restore has
+   * been flushed. Like `loadSnapshot`, it returns the new state machine.
    */
   async reopen(): Promise<KvStateMachine> {
     await this.close();

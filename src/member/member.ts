@@ -45,8 +45,8 @@ export class Member implements MemberApi {
   readonly admission;
   readonly consensus;
   /**
-   * Returns the state machine. Installing a snapshot replaces that object, so call `kv()` again
-   * after an `await`.
+   * Returns the state machine. Call `kv()` again after each `await`, because a snapshot may have
+   * replaced the state machine.
    */
   readonly kv;
   readonly members;
@@ -260,8 +260,8 @@ export class Member implements MemberApi {
     const report = () => environment.onFailure(error);
     const { damageRecorded } = this.#disk.keySpace;
     if (damageRecorded === null) return report();
-    // A daemon exits in onFailure, so wait until the damage is recorded. The wait is limited,
-    // because a damaged disk may hang.
+    // Call onFailure only after the damage is recorded, because that call makes a daemon exit. The
+    // wait is limited, because a damaged disk may hang.
     void Promise.race([damageRecorded, context.clock.sleep(context.requestTimeoutMs)]).then(report);
   }
 

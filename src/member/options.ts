@@ -42,8 +42,8 @@ export interface SelfManagementOptions {
    */
   readonly voters: number;
   /**
-   * Whether the member leaves the cluster when it stops. This is set if the data directory is lost
-   * when the process ends.
+   * Whether the member leaves the cluster when it stops. This is set if the data directory does not
+   * outlive the process.
    */
   readonly leavesOnStop: boolean;
 }
@@ -63,8 +63,8 @@ export interface MemberOptions {
    */
   readonly initialMembers: readonly MemberRecord[];
   /**
-   * If this member joins an existing cluster, this lists all members of that cluster, including
-   * this one. The list is used until the leader has sent a snapshot or entries.
+   * The member list of the existing cluster that this member joins, including this member. The list
+   * is used until the leader has sent a snapshot or entries.
    */
   readonly joinedMembers?: readonly MemberRecord[];
   /**

@@ -109,9 +109,9 @@ function withoutLagTimer(text: string): string {
 /** The member's metrics, without the process metrics. */
 export async function memberMetrics(sources: MetricsSources): Promise<string> {
   const { member, disk, peers, calls, backups } = sources;
-  // Start a health check, but do not wait for it. Otherwise all waiting scrapes would resume at
-  // once, and together they would block the event loop. The next scrape shows the result of the
-  // check.
+  // Start a health check, but do not wait for it. If concurrent scrapes waited for the same check,
+  // they would all resume when it ends, and together block the event loop. The next scrape shows
+  // the result of the check.
   if (member.isLeader) void member.reporter.recentHealth();
   return formatMetrics({
     ...versionMetrics(member),

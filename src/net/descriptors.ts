@@ -8,8 +8,8 @@ import { IS_WINDOWS } from '../lib/files.js';
  */
 export const MIN_DESCRIPTORS = 256;
 /**
- * The number of file descriptors reserved for uses other than clients. If the process has fewer
- * than twice this number, half of its descriptors are reserved instead.
+ * The number of file descriptors reserved for uses other than clients. The reserve is capped at
+ * half of the process's limit.
  */
 const MAX_RESERVED = 512;
 /**

@@ -7,7 +7,10 @@ export const START_BYTES = 8;
 const TLS_RECORDS = [0x15, 0x16];
 const TLS_MAJOR_VERSION = 3;
 const HTTP1 = /^(HTTP\/1\.|(GET|HEAD|POST|PUT|DELETE|OPTIONS) [/*h])/;
-/** An HTTP/2 server begins with a SETTINGS frame. This matches one of less than 256 bytes. */
+/**
+ * An HTTP/2 server begins with a SETTINGS frame. This pattern matches such a frame if its payload
+ * is shorter than 256 bytes.
+ */
 const HTTP2_SETTINGS = /^0000..0400000000/;
 
 /**

@@ -13,9 +13,9 @@ import type { Raft } from './raft.js';
  */
 const DISK_PART = 1 / 4;
 /**
- * After a compaction, the log on disk keeps at most this many applied entries, and their size is at
- * most this fraction of maxLogBytes. If all members restart, these entries are enough for a
- * slightly lagging member to catch up.
+ * After a compaction, the log on disk keeps at most ENTRIES_KEPT_ON_DISK applied entries, with a
+ * total size of at most `PART_KEPT_ON_DISK * maxLogBytes`. If all members restart, these entries
+ * are enough for a slightly lagging member to catch up.
  */
 const ENTRIES_KEPT_ON_DISK = 100;
 const PART_KEPT_ON_DISK = 1 / 64;
@@ -39,7 +39,7 @@ function entriesKeptOnDisk({ snapshotCatchupEntries }: RaftOptions): number {
   return Math.min(ENTRIES_KEPT_ON_DISK, snapshotCatchupEntries);
 }
 
-/** A compaction in memory is not due if peers still need almost all of the log. */
+/** Whether the log in memory should be compacted. False if peers still need almost all of it. */
 function isDueInMemory(raft: Raft): boolean {
   const { log, options } = raft;
   const gathered = raft.lastApplied - log.marker.index - options.snapshotCatchupEntries;
@@ -62,8 +62,8 @@ async function compact(raft: Raft): Promise<void> {
 }
 
 /**
- * Deletes entries from the log in memory at once, and from the log on disk after all earlier disk
- * writes have finished.
+ * Deletes old entries from the log. They are removed from memory immediately, and from disk after
+ * all earlier disk writes have finished.
  */
 async function cutLog(raft: Raft, persistedIndex: LogIndex): Promise<void> {
   const { log, disk } = raft;

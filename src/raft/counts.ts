@@ -4,7 +4,7 @@ import type { MemberId } from './messages.js';
 export interface LeaderChange {
   readonly leaderId: MemberId;
   readonly term: number;
-  /** When (clock, ms) this member learned of the leader. */
+  /** The clock reading (ms) at which this member learned of the leader. */
   readonly at: number;
 }
 

@@ -59,8 +59,8 @@ function cannotReplace(ours: EntryId, theirs: EntryId, isCommitted: boolean): bo
 
 /**
  * Like findDivergence, but checks the entries in an AppendEntries request and the entry at its
- * prevLogIndex. This also detects a leader whose machine was restored from a snapshot that includes
- * its memory. Such a leader continues in the same term.
+ * prevLogIndex. This also detects a leader whose machine was restored from a VM snapshot that
+ * includes RAM. Such a leader continues in the same term.
  */
 export function findDivergentEntry(raft: Raft, args: AppendEntriesArgs): LogIndex | null {
   const { prevLogIndex: index, prevLogTerm: term, prevLogChecksum: checksum } = args;
@@ -81,9 +81,10 @@ function conflictsWithLog({ log, commitIndex }: Raft, theirs: EntryId): boolean 
 }
 
 /**
- * Called on a leader. Returns true if a follower has committed an entry that this leader lacks, or
- * an entry of the current term that the leader does not remember allowing it to commit. In both
- * cases, the leader has lost state since it sent the entry.
+ * Called on a leader. Returns true if a follower's commit index shows that this leader has lost
+ * state. That is the case if the leader lacks the entry at that index. It is also the case if the
+ * entry is from the current term, but the leader has neither committed it nor announced that it has
+ * saved it.
  */
 export function hasForgottenCommit(leader: Raft, followerCommit: LogIndex): boolean {
   if (followerCommit <= leader.readIndex) return false;

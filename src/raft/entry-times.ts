@@ -9,7 +9,7 @@ class IndexHistory {
   readonly #times = new Float64Array(RECORDED_STEPS);
   #count = 0;
 
-  /** @param now the time (clock, ms) at which `index` was reached */
+  /** @param now the clock reading (ms) at which `index` was reached */
   add(index: LogIndex, now: number): void {
     const place = this.#count++ % RECORDED_STEPS;
     this.#indexes[place] = index;
@@ -17,8 +17,8 @@ class IndexHistory {
   }
 
   /**
-   * Returns when `index` was reached. If that was before the oldest recorded time, returns the
-   * oldest recorded time. Returns Infinity if `index` has not been reached yet.
+   * Returns the time at which `index` was reached. If that was before the oldest recorded time,
+   * returns the oldest recorded time. Returns Infinity if `index` has not been reached yet.
    */
   timeOf(index: LogIndex): number {
     let time = Infinity;

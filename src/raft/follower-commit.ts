@@ -39,7 +39,8 @@ export function announceableIndex(leader: State, peer: MemberId, progress: Progr
   // a commit.
   if (isChanging || !progress.isAwaitingCommit || progress.mode !== 'replicate') return 0;
   if (!isMajorityWith(leader, peer)) return 0;
-  // Announce only entries that were sent to the peer, to avoid flooding a peer that does not reply.
+  // Announce only entries that were sent to the peer, because each higher index triggers a message.
+  // Otherwise a peer that does not reply would be flooded with those messages.
   return Math.min(disk.savedIndex, progress.nextIndex - 1);
 }
 

@@ -36,34 +36,39 @@ export class Progress {
   isSendingSnapshot = false;
   /** The number of unanswered AppendEntries requests, not counting those that carry no entries. */
   inflight = 0;
-  /** When (clock, ms) the peer last replied in this term. Used by the quorum check. */
+  /**
+   * The clock reading (ms) at which the peer last replied in this term. Used by the quorum check.
+   */
   lastAckAt: number;
   /**
-   * When (clock, ms) the peer last stored entries or a snapshot chunk, or confirmed that it has the
-   * whole log. See health.ts.
+   * The clock reading (ms) at which the peer last stored entries or a snapshot chunk, or confirmed
+   * that it has the whole log. See health.ts.
    */
   advancedAt: number;
-  /** When (clock, ms) a message with entries or a snapshot chunk last went unanswered. */
+  /**
+   * The clock reading (ms) at which a message with entries or a snapshot chunk last went
+   * unanswered.
+   */
   lostAt = -Infinity;
   /**
-   * The peer is known to have stored every entry that was committed up to this time (clock, ms).
+   * The peer is known to have stored every entry that was committed up to this clock reading (ms).
    */
   caughtUpAt = -Infinity;
   /**
-   * The commit index that the peer must reach for `caughtUpAt` to advance, and the time (clock, ms)
-   * at which the leader had that commit index.
+   * The commit index that the peer must reach for `caughtUpAt` to advance, and the clock reading
+   * (ms) at which the leader had that commit index.
    */
   #goal: LogIndex = 0;
   #goalAt = -Infinity;
   /**
-   * When (clock, ms) the last heartbeat was sent. A message with entries does not count as a
-   * heartbeat, because such a message may take a long time to arrive over a slow link.
+   * The clock reading (ms) at which the last heartbeat was sent. A message with entries does not
+   * count as a heartbeat, because such a message may take a long time to arrive over a slow link.
    */
   heartbeatAt = -Infinity;
   /**
-   * When (clock, ms) the leader sent the latest message that the peer has accepted. Unlike
-   * lastAckAt, this time does not make an old reply look recent when the leader reads the reply
-   * after a long delay.
+   * The clock reading (ms) at which the leader sent the latest message that the peer has accepted.
+   * In contrast, lastAckAt records when the leader read a reply, which can be long after the peer
+   * sent it.
    */
   acceptedAt = -Infinity;
   /** Highest confirmation round that the peer has replied to: see ReadRounds. */
@@ -74,8 +79,8 @@ export class Progress {
    */
   sentCommitIndex: LogIndex = 0;
   /**
-   * The highest index that a client is waiting for the peer to apply. The leader informs the peer
-   * at once of each commit up to this index.
+   * The highest index that the peer must apply before it can answer its waiting clients. The leader
+   * informs the peer at once of each commit up to this index.
    */
   awaitedCommitIndex: LogIndex = 0;
   /** Whether clients are watching keys on the peer, according to its latest reply. */
@@ -92,7 +97,7 @@ export class Progress {
    * learns of its removal (thesis 4.2.2).
    */
   leftAt: LogIndex | null = null;
-  /** When (clock, ms) the leader stops sending the log to a removed peer. */
+  /** The clock reading (ms) at which the leader stops sending the log to a removed peer. */
   leaveDeadline = Infinity;
 
   /** @param maxInflight the maximum value of `inflight` in the mode `replicate` */
@@ -272,7 +277,7 @@ export class ReadRounds {
 
 interface ActiveTransfer {
   readonly target: MemberId;
-  /** The transfer is aborted if it has not finished by this time (clock, ms). */
+  /** The transfer is aborted if it has not finished by this clock reading (ms). */
   readonly deadline: number;
   isTimeoutNowSent: boolean;
   readonly settle: (error: Error | null) => void;

@@ -29,7 +29,7 @@ export class LocalDisk {
   markerIndex: LogIndex;
 
   #lastSave: Promise<void> = Promise.resolve();
-  /** The start times (clock, ms) of the writes in flight. */
+  /** For each write in flight, the clock reading (ms) at which it began. */
   readonly #savesSince: number[] = [];
   /**
    * These two fields count the writes of the term and the vote: the writes that have begun, and the

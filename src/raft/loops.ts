@@ -24,9 +24,9 @@ import { continueTransfer, transferToBestPeer } from './rpc/timeout-now.js';
  */
 
 /**
- * The fraction of the event loop's busy time that the leader subtracts when it measures how long it
- * has waited for its disk. A write cannot complete while the event loop is busy, so without the
- * discount a throttled CPU could be mistaken for a hung disk.
+ * When the leader measures how long it has waited for its disk, it subtracts this fraction of the
+ * time during which the event loop was busy. A write cannot complete while the event loop is busy,
+ * so without the discount a throttled CPU could be mistaken for a hung disk.
  */
 const BUSY_DISCOUNT = 0.8;
 
@@ -39,8 +39,8 @@ export async function runElection(raft: Raft): Promise<void> {
   while (!raft.stopped) {
     const asleepSince = clock.now();
     await clock.sleep(raft.options.pollIntervalMs);
-    // If this process was suspended, messages from the leader may still be waiting to be read. Read
-    // them before deciding that the leader has failed.
+    // If this process was suspended, messages from the leader may still be waiting to be read. In
+    // that case, skip this check, so that they are read before the leader counts as failed.
     const asleepMs = clock.now() - asleepSince;
     if (raft.stopped) return;
     if (asleepMs <= raft.options.electionTimeoutMs / 2) {
@@ -106,9 +106,9 @@ async function checkLeaderProcess(raft: Raft, leader: MemberId): Promise<void> {
  */
 export async function runHeartbeat(raft: Raft): Promise<void> {
   const { clock } = raft.ports;
-  // For how long the local disk has stored nothing although the other members have committed
-  // entries that it lacks. The time counts only while the other members are ahead, because if all
-  // disks are slow, another leader would be no better.
+  // How long the local disk has made no progress. The time counts only while this disk lacks
+  // entries that are already committed, because if all disks are slow, another leader would be no
+  // better.
   let diskWaitMs = 0;
   while (!raft.stopped) {
     const asleepSince = clock.now();
@@ -213,7 +213,8 @@ async function installPending(raft: Raft): Promise<void> {
   const install = raft.pendingInstall;
   if (!install) return;
   const { marker, incoming } = install;
-  // The log cannot change meanwhile, because a member with a pending installation appends nothing.
+  // The log cannot change during the awaits below, because a member with a pending installation
+  // appends nothing.
   const keepFollowing = raft.log.termAt(marker.index) === marker.term;
   await raft.ports.store.install(marker, keepFollowing);
   await raft.ports.stateMachine.installSnapshot(marker, incoming);

@@ -12,7 +12,10 @@ export type Term = number;
  * last index 0.
  */
 export type LogIndex = number;
-/** A 64-bit id that is never 0. It is a hash, so a JavaScript number cannot hold it. */
+/**
+ * A 64-bit id that is never 0. It is a hash that uses all 64 bits, so a JavaScript number cannot
+ * hold it.
+ */
 export type MemberId = bigint;
 
 /**
@@ -33,7 +36,7 @@ export interface LogEntry {
    */
   readonly configuration: Configuration | null;
   readonly record: Buffer;
-  /** The CRC-32 in the record. Signed, so that V8 stores it without allocating. */
+  /** The CRC-32 in the record. It is a signed integer, so that V8 stores it without allocating. */
   readonly checksum: number;
   /**
    * The location of the record in memory. Reading `memory`, `offset` and `sizeBytes` is cheaper

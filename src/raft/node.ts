@@ -174,9 +174,9 @@ export class RaftNode {
   }
 
   /**
-   * On the leader: appends a change of at most one voter, or begins a joint change if `next` has
-   * `outgoingVoters`. The change takes effect at once. Consensus completes a joint change by
-   * itself.
+   * On the leader: appends a change that adds or removes at most one voter, or begins a joint
+   * change if `next` has `outgoingVoters`. The change takes effect at once. Consensus completes a
+   * joint change by itself.
    *
    * @param payload the command for the state machine
    */

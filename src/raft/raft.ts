@@ -171,7 +171,7 @@ export class Raft {
   readonly counts = new RaftCounts();
   readonly entryTimes = new EntryTimes();
   /**
-   * While false, the member starts no election, and the requests of peers wait. See
+   * While false, the member starts no election, and postpones requests from its peers. See
    * RaftNode.abstainDuring.
    */
   isParticipating = true;
@@ -233,7 +233,7 @@ export class Raft {
     return this.configuration.voters.length === 0;
   }
 
-  /** Whether this member already has the state through `index`, and so needs no snapshot of it. */
+  /** Whether this member already has everything that a snapshot at `index` would contain. */
   hasStateThrough(index: LogIndex): boolean {
     return (
       index <= this.commitIndex && !this.isAwaitingFirstSnapshot && this.neededSnapshot === null
@@ -271,7 +271,7 @@ export class Raft {
     return all.filter((voter) => voter !== this.id);
   }
 
-  // Rules for Servers, all servers.
+  // The rules for all servers (Figure 2).
 
   /** Becomes a follower when `term` is higher than currentTerm. @returns whether it is higher */
   observeTerm(term: Term): boolean {
@@ -394,8 +394,8 @@ export class Raft {
   }
 
   /**
-   * Resolves to the leader's reply, or to null if the current term ends first. The wait ends with
-   * the term because the old leader may have become unreachable.
+   * Resolves to the leader's reply, or to null if the current term ends first. After a change of
+   * term, the old leader may be unreachable, so its reply might never arrive.
    */
   replyInTerm<Reply>(reply: Promise<Reply | null>): Promise<Reply | null> {
     return new Promise((resolve) => {
@@ -421,7 +421,7 @@ export class Raft {
     this.#leaderRequests.clear();
   }
 
-  // Rules for Servers, leaders.
+  // The rules for leaders (Figure 2).
 
   /**
    * Appends an entry in currentTerm. `endTurn` writes it to disk and sends it to the peers, so the
@@ -434,8 +434,8 @@ export class Raft {
   }
 
   /**
-   * Commits the last entry that a majority has on disk, and everything before it, if that entry is
-   * from the leader's own term (§5.3, §5.4.2).
+   * Finds the last entry that a majority has on disk. If that entry is from the leader's own term,
+   * commits the log up to and including it (§5.3, §5.4.2).
    */
   advanceCommitIndex(): void {
     if (this.role !== 'leader') return;

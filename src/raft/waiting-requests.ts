@@ -40,8 +40,9 @@ export class WaitingRequests {
   #proposals: WaitingProposal[] = [];
   #reads: WaitingRead[] = [];
   /**
-   * No proposals or reads are forwarded to the leader before this clock time (in ms). It is set
-   * when the leader has rejected a message, so that this member waits before it tries again.
+   * No proposals or reads are forwarded to the leader until the clock reaches this value (ms). The
+   * value is set when the leader has rejected a message, so that this member waits before it tries
+   * again.
    */
   backoffUntil = -Infinity;
 

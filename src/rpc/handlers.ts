@@ -43,9 +43,8 @@ export interface Credentials {
 /** A call's share of the member's memory and time. */
 export interface CallBudget {
   /**
-   * The owner of the call, which is the client connection that the call is charged to. Owners are
-   * served in turn. When memory is short, the member first refuses the calls of the owner that
-   * holds the most memory.
+   * The client connection that the call is charged to. Connections are served in turn. When memory
+   * is short, the member first refuses calls from the connection that holds the most memory.
    */
   readonly owner: Owner;
   /**
@@ -73,7 +72,7 @@ export interface CallBudget {
   /** Whether a response of this size may be returned now. */
   hasRoom(bytes: number): boolean;
   /**
-   * Calls `run` later, when there may be room for the response again. If the call is cancelled
+   * Calls `run` later, when there may be room for the response again. If the RPC is cancelled
    * first, `run` is not called.
    */
   whenRoom(run: () => void): void;
@@ -148,7 +147,7 @@ export interface CallContext extends RequestProgress {
   readonly budget: CallBudget;
   /** Present only while the call is being traced. It is called with the name of each step. */
   onStep?: (step: string) => void;
-  /** For watch streams: if set, every request to create a watch is denied with this status. */
+  /** For watch streams: if set, the error status with which all new watches are denied. */
   denial?: CallStatus | null;
   /** For watch streams: called for each watch that is denied. */
   onDenied?: (

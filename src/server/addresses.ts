@@ -31,8 +31,8 @@ export interface Discovered extends HostPort {
 }
 
 /**
- * Looks up the IP addresses of the replicas in DNS. If a name has no address, the result contains
- * the name itself, so that the name counts as a replica that does not answer.
+ * Looks up the IP addresses of the replicas in DNS. If a name has no address, the unresolved name
+ * is returned instead, so that it counts as an unreachable replica.
  *
  * @param entries a function that lists the hosts to look up, each as `host:port` or as a URL
  * @param own the peer URL that this replica listens on
@@ -45,7 +45,10 @@ export async function discoverAddresses(
   signal: AbortSignal,
   resolver: Pick<Resolver, 'addresses'> = systemResolver,
 ): Promise<Discovered[]> {
-  /** Returns the addresses of a host. The list is empty if it has none, or none is known yet. */
+  /**
+   * Returns the addresses of a host. The list is empty if the host has no address, or if its first
+   * lookup has not finished yet.
+   */
   const lookUp = async (host: string) => {
     const lookup = resolver.addresses(host, signal).catch(() => []);
     const recorded = lookup.then((addresses) => lastResults.set(host, addresses));
@@ -55,8 +58,8 @@ export async function discoverAddresses(
   const resolve = async (entry: string): Promise<Discovered[]> => {
     const at = parseAddress('discover', entry, own.isSecure);
     const all = at.socketPath === null ? await lookUp(at.host) : [];
-    // Prefer addresses of the same family (IPv4 or IPv6) as this replica's own, because a replica
-    // that has addresses of both families may listen on only one of them.
+    // A peer with both IPv4 and IPv6 addresses might listen on only one family, so prefer the
+    // family that this replica listens on.
     const preferred = all.filter((address) => isIP(address) === (isIP(own.host) || 4));
     const hosts = preferred.length > 0 ? preferred : all;
     const places = hosts.length > 0 ? hosts.map((host) => withHost(at, host)) : [at];
@@ -71,8 +74,8 @@ export async function discoverAddresses(
 
 /**
  * Returns the address at which the other replicas can reach this machine. This is normally the
- * source address of the route to those replicas. If there is no route, returns the machine's only
- * address, or null if the machine has several addresses or none.
+ * source address of the route to those replicas. If there is no route but the machine has exactly
+ * one address, that address is returned. Otherwise the result is null.
  */
 export async function ownAddress(replicas: readonly HostPort[]): Promise<string | null> {
   const routed = await routedAddress(replicas);
@@ -88,8 +91,9 @@ export async function ownAddress(replicas: readonly HostPort[]): Promise<string 
 
 /** The address from which this machine reaches the other replicas. Null if there is no route. */
 export async function routedAddress(replicas: readonly HostPort[]): Promise<string | null> {
-  // Prefer a replica that is not at a loopback address. This machine often resolves its own name to
-  // a loopback address, which other machines cannot use to reach it.
+  // Prefer a replica that is not at a loopback address. The list can include this machine, whose
+  // name often resolves to a loopback address. A route to that address has a loopback source
+  // address too, which other machines cannot reach.
   const remote = replicas.filter(({ host }) => !isLoopback(host));
   const target = (remote.length > 0 ? remote : replicas).find(({ host }) => isIP(host) !== 0);
   if (!target) return null;

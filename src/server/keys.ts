@@ -41,9 +41,9 @@ export async function readKeys(config: ServerConfig, logger: Logger) {
 }
 
 /**
- * Sets up TLS for peer traffic. TLS is needed if peer TLS options are given, or if there is a
- * secure URL among this member's peer URLs or in `peerUrls`. Otherwise this function resolves to
- * null.
+ * Sets up TLS for peer traffic, or resolves to null if TLS is not needed. TLS is needed if peer TLS
+ * options are given, if one of this member's own peer URLs is secure, or if `peerUrls` contains a
+ * secure URL.
  *
  * @throws TlsFileError
  */

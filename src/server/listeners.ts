@@ -27,8 +27,8 @@ export interface ListenerParts extends Omit<MetricsSources, 'calls' | 'connectio
 }
 
 /**
- * Starts the servers for gRPC, HTTP and metrics. An embedded member may be configured without any
- * of these servers. In that case their modules are not loaded.
+ * Starts the servers for gRPC, HTTP and metrics. An embedded member may have none of these servers,
+ * in which case their modules are not loaded.
  *
  * @throws ListenError
  */
@@ -142,7 +142,8 @@ function needsPort({ port, socketPath }: HostPort): boolean {
 }
 
 async function withFreePorts(urls: readonly HostPort[]): Promise<HostPort[]> {
-  // URLs with the same host share a port, because they differ only in their scheme.
+  // Choose one free port per host. Two URLs with port 0 and the same host differ only in their
+  // scheme, so they can share the port.
   const ports = new Map<string, number>();
   for (const { url, host } of urls.filter(needsPort)) ports.set(host, await assertCanListen(url));
   return urls.map((at) => (needsPort(at) ? withPort(at, ports.get(at.host) ?? 0) : at));

@@ -40,8 +40,9 @@ export interface Served {
   readonly httpUrls: readonly string[];
   /**
    * Resolves when the member has published its name and client URLs, and has applied all entries
-   * that were committed up to that point. If a self-managed cluster wants the member as a voter,
-   * the promise also waits for its promotion. It never resolves if the member is stopped first.
+   * that were committed up to that point. If a self-managed cluster is going to promote the member
+   * to a voter, the promise also waits for the promotion. The promise never resolves if the member
+   * is stopped first.
    */
   readonly ready: Promise<void>;
   /** The member's metrics without the process metrics, in the Prometheus text format. */
@@ -151,8 +152,8 @@ function peerListenUrls({ listenPeerUrls }: ServerConfig, member: Member): reado
 function mayBeAbsent(member: Member, peer: bigint): boolean {
   const members = member.members();
   const record = members.find(({ id }) => id === peer);
-  // The peer has no record if this member has not yet applied the peer's addition. The peer's
-  // absence is then expected only in a self-managed cluster.
+  // A peer without a record is new: this member has not yet applied the entry that adds it. In a
+  // self-managed cluster, such a peer may still be starting, so its absence is expected.
   if (!record) return members.some(({ management }) => management);
   const { isLearner, management, incarnation } = record;
   return isLearner && !!management && (management.isStopping || !incarnation);

@@ -31,8 +31,8 @@ import { Waiting } from './waiting.js';
  */
 export interface Server extends Served {
   /**
-   * Shuts the member down gracefully. The member hands over its leadership and its place as a voter
-   * to other members, waits up to `--shutdown-grace` for requests in progress, and closes the data
+   * Shuts the member down gracefully. Other members first take over its roles as leader and voter.
+   * The member then waits up to `--shutdown-grace` for requests in progress, and closes the data
    * directory. This method can be called several times.
    */
   stop(): Promise<void>;

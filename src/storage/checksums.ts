@@ -35,7 +35,8 @@ export function unseal(sealed: Buffer, keyChecksum = 0): Buffer | null {
 
 /**
  * Replaces a small JSON file in the data directory. The last field of the file is a checksum of the
- * other fields. Fields that hold ids must have names that end with `Id`.
+ * other fields. The name of each bigint field must end with `Id`, so that `readJsonFile` converts
+ * its value back to a bigint.
  */
 export function writeJsonFile(disk: Disk, name: string, fields: object): Promise<void> {
   const json = JSON.stringify(fields, (_field, value: unknown) =>

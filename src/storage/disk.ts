@@ -112,7 +112,7 @@ export interface UnreadableEnd {
  * The data directory of one member, which holds databases and small files by name.
  *
  * A crash during the removal of a database, or between its creation and its first write, can leave
- * the database impossible to open. It can always be removed.
+ * the database impossible to open. Removing such a database always works.
  */
 export interface Disk {
   /** The path of the directory, for use in messages. */

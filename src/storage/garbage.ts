@@ -6,10 +6,10 @@ import { removeObsoleteFiles } from './leveldb/manifest.js';
 import { RaftStoreOnDisk } from './raft-store.js';
 
 /**
- * Removes files that an earlier process left in a data directory and that the member does not need:
- * obsolete files of LevelDB, a snapshot that was not installed, and the unused log database.
- * Opening the databases would remove these files too, but cannot be done on a full disk. Resolves
- * to false if some files could not be removed because the disk is too full.
+ * Removes files that an earlier process left behind in a data directory: obsolete files of LevelDB,
+ * a snapshot that was not installed, and the unused log database. Opening the databases would
+ * remove these files too, but a database cannot be opened on a full disk. Resolves to false if some
+ * files could not be removed because the disk is too full.
  *
  * @throws DirectoryLockedError, DamageError
  */

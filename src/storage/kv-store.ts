@@ -35,9 +35,9 @@ export const TABLES: readonly Table[] = [
 const SUMS_KEY = Buffer.of(0xfe);
 const SUM_BYTES = 4;
 /**
- * The sums of all tables are stored in one buffer, and this is the offset of the sum for the table
- * `upload`. Release 0.2.0 does not have that table, so this sum is left out of the database and of
- * snapshots when it is 0.
+ * The offset of the `upload` table's sum in the buffer that holds one sum per table. When that sum
+ * is 0, it is left out of the database and of snapshots, for compatibility with release 0.2.0,
+ * which has no `upload` table.
  */
 const UPLOAD_SUM_AT = TABLES.indexOf('upload') * SUM_BYTES;
 
@@ -175,8 +175,8 @@ export class KvStoreOnDisk extends KvReader<Database> implements KvStore {
   }
 
   /**
-   * Writes run one at a time, because each reads what the previous one wrote. After a write has
-   * failed, all later ones fail.
+   * Only one write runs at a time, because it must update the sums that the previous write stored.
+   * After a write has failed, all later ones fail.
    */
   write(writes: Iterable<KvWrite>): Promise<void> {
     return (this.#lastWrite = this.#lastWrite.then(() =>

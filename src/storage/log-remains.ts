@@ -7,14 +7,14 @@ import { chunksAfter } from './raft-chunks.js';
 import { readCheckpoint, readState } from './raft-store.js';
 
 /**
- * Reads the readable part of a log that may be damaged. Opening the log permanently discards the
- * unreadable part, so use this class only on a copy of the data.
+ * Recovers what can still be read from a log that may be damaged. Opening the log permanently
+ * discards the unreadable part, so use this class only on a copy of the data.
  */
 export class LogRemains {
   private constructor(
     private readonly database: Database,
     readonly state: LogState,
-    /** Whether writes after `state` may have been lost. */
+    /** Whether the log may have lost writes that were newer than `state`. */
     readonly hasLostWrites: boolean,
   ) {}
 

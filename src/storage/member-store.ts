@@ -98,8 +98,8 @@ export interface NewMember {
   readonly snapshot: SnapshotMarker;
   readonly knownMembers: readonly KnownMember[];
   /**
-   * Whether the data come from a backup. If they do and a crash interrupts the creation of the
-   * databases, the directory can afterwards be used only for another restore.
+   * Whether the data come from a backup. If a crash interrupts a restore, no member can start in
+   * the directory until the restore has been repeated.
    */
   readonly isRestored?: boolean;
   /**

@@ -56,8 +56,8 @@ const MIN_FREED_BYTES = 4 * 1024 * 1024;
 const MAX_STATE_BYTES = 1024;
 
 /**
- * The maximum size of the entries in one write. It limits how long the first entry of a write is
- * delayed by the entries that are written with it.
+ * The maximum size of the entries in one write. A larger write takes longer, and its first entry
+ * has to wait until the whole write is done.
  */
 const MAX_GROUP_BYTES = 8 * 1024 * 1024;
 
@@ -97,14 +97,14 @@ interface Pending {
 }
 
 /**
- * Stores the Raft log, the term and the vote in a LevelDB database. Changes that arrive while a
- * write is in flight share the next write, which is one synced batch with the new entries and one
- * state record (group commit).
+ * Stores the Raft log, the term and the vote in a LevelDB database. While a write is in flight, new
+ * changes are collected for the next write (group commit). Each write is one synced batch that
+ * contains the new entries and one state record.
  *
- * A compaction deletes no keys, because LevelDB would then rewrite its files while writes wait.
- * Instead, the compaction copies the few remaining entries to a new database, and removes the old
- * one as a whole. As a result, the log rarely fills LevelDB's write buffer, so LevelDB writes each
- * entry to disk only once (docs/decisions/0028).
+ * A compaction deletes no keys, because LevelDB would then rewrite its files, which delays new
+ * entries. Instead, the compaction copies the few remaining entries to a new database, and removes
+ * the old one as a whole. As a result, the log rarely fills LevelDB's write buffer, so LevelDB
+ * writes each entry to disk only once (docs/decisions/0028).
  *
  * Invariant: changes reach the disk in the order of the calls, and no call resolves before its
  * batch is synced. The database named in the checkpoint file contains the changes of all calls that
@@ -114,8 +114,8 @@ interface Pending {
 export class RaftStoreOnDisk implements RaftStore {
   readonly #chunks: RaftChunks;
   /**
-   * The state, including changes that are not on disk yet. It omits the fields that change with
-   * every entry, because each change copies this object.
+   * The state, including changes that are not on disk yet. `#state` is copied on every update, so
+   * the fields that change with every entry are kept outside it.
    */
   #state: RareState;
   #lastIndex: LogIndex;
@@ -228,7 +228,7 @@ export class RaftStoreOnDisk implements RaftStore {
     const stored = await this.#chunks.load().catch((thrown: unknown) => {
       throw thrown instanceof CorruptRecordError ? new DamageError(path, thrown.message) : thrown;
     });
-    // Skip compacted entries, which stay in the database until it is replaced.
+    // Skip compacted entries. They stay on disk until the whole database is replaced.
     const entries = stored.filter((entry) => entry.index > index);
     const { chunkSum, lastIndex } = this.opened;
     if (this.#chunks.sum !== chunkSum || index + entries.length !== lastIndex) {
@@ -441,7 +441,7 @@ export class RaftStoreOnDisk implements RaftStore {
 
   /**
    * Copies the log to `successor`, and then records the name of `successor` in the checkpoint file.
-   * When the file is replaced, both databases hold the same log.
+   * Both databases hold the same log at that moment, so either one is valid after a crash.
    *
    * @param state the last state that was written
    */
@@ -480,7 +480,8 @@ export class RaftStoreOnDisk implements RaftStore {
 
   #classifyFailure(cause: Error): Error {
     if (cause instanceof StorageError) return cause;
-    // A write can find a corrupt record, because it reads the entries that it moves or truncates.
+    // Even a write can fail on a corrupt record, because entries have to be read before they are
+    // moved or truncated.
     if (cause instanceof CorruptRecordError) {
       return new DamageError(this.disk.describeLocation(this.name), cause.message);
     }

@@ -11,9 +11,8 @@ import { silentLogger } from '../lib/logger.js';
 import type { Member } from '../member/member.js';
 
 /**
- * An in-memory version of the link between the channels of an embedded node and the node's member.
- * The delivery of each frame is scheduled on the receiver's clock, so that clock alone determines
- * when the frame arrives.
+ * An in-memory version of the link that connects an embedded node's channels to its member. The
+ * arrival time of each frame depends only on the receiver's clock.
  */
 export class MemoryLink implements Link {
   connection: MemberConnection | null = null;
@@ -46,8 +45,8 @@ export class MemoryLink implements Link {
   }
 
   /**
-   * Resolves at once. A real link waits here while another process takes over the member, which
-   * never happens in memory.
+   * Resolves at once. A real link may have to wait here while the member moves to another process,
+   * but an in-memory member never moves.
    */
   async until(): Promise<void> {}
 }

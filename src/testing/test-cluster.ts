@@ -303,8 +303,8 @@ export class TestCluster implements AsyncDisposable {
   }
 
   /**
-   * Advances time until a leader exists and is followed by every running member that the leader can
-   * reach.
+   * Advances time until there is a leader, and all running members that it can reach have become
+   * its followers.
    */
   async settle(options?: TimeLimit): Promise<void> {
     await this.until(() => this.#isSettled(), options);

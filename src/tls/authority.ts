@@ -104,8 +104,8 @@ export class Authority {
   }
 
   /**
-   * When the authority expires, in milliseconds since 1970. No certificate that it issues is valid
-   * beyond that time.
+   * The expiry time of the authority, in milliseconds since 1970. No certificate that it issues is
+   * valid beyond that time.
    */
   get expiresAt(): number {
     return Date.parse(this.certificate.validTo);

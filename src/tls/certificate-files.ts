@@ -28,7 +28,7 @@ export interface TlsSource {
   current(): Promise<TlsMaterial>;
 }
 
-/** A warning is logged, once per WARN_EVERY_MS, for certificates that expire within this time. */
+/** If a certificate expires within SOON_MS, a warning is logged once per WARN_EVERY_MS. */
 const SOON_MS = 7 * 86_400_000;
 const WARN_EVERY_MS = 86_400_000;
 
@@ -123,8 +123,8 @@ export const DEFAULT_RULES: TlsRules = {
 export interface TlsMaterial {
   readonly context: SecureContext;
   /**
-   * When this member's certificate expires, in milliseconds since 1970. Null if the member has no
-   * certificate.
+   * The expiry time of this member's certificate, in milliseconds since 1970. Null if the member
+   * has no certificate.
    */
   readonly expiresAt: number | null;
   /** This member's certificate with its chain, and the authorities in `TlsFiles.ca`. */

@@ -60,9 +60,8 @@ function awaitHandshake(socket: Socket, secure: TLSSocket): Promise<string | nul
       .once('secureConnect', () => resolve(null))
       // This listener is never removed, so that errors after the handshake are handled too.
       .on('error', (error: Error) => resolve(whyFailed(error)))
-      // An error on the underlying socket, such as a timeout, means that our side closed the
-      // connection. In that case, report the error. Otherwise, report that the peer closed the
-      // connection.
+      // If this process destroyed the underlying socket with an error, such as a timeout, report
+      // that error. Otherwise, report that the peer closed the connection.
       .once('close', () => resolve(socket.errored?.message ?? closed));
   });
 }

@@ -143,7 +143,7 @@ export class TlsAcceptor {
     this.#limited = new LimitedLog(options.logger);
     this.#server = createServer({
       requestCert: options.requiresClientCertificate,
-      // Node does not reject untrusted certificates here. #onSecure does that, so that the log can
+      // Untrusted certificates are rejected by #onSecure instead of by Node, so that the log can
       // name the client and the reason for the rejection.
       rejectUnauthorized: false,
       handshakeTimeout: HANDSHAKE_MS,

@@ -55,7 +55,7 @@ export class PeerSecret {
 
   private constructor(
     readonly keys: () => Promise<Keys>,
-    /** Whether this member also connects to members without a secret. */
+    /** Whether this member also communicates with peers that have no secret. */
     readonly isOptional: boolean,
     logger: Logger,
   ) {

@@ -39,7 +39,7 @@ export interface TlsPlan {
   /** Clients must present a certificate. */
   readonly requiresClientCertificate: boolean;
   readonly allowed: AllowedNames;
-  /** A connection must come from an address that its certificate names. */
+  /** A connection must come from an address that is listed in the caller's certificate. */
   readonly checksOrigin: boolean;
   readonly rules: TlsRules;
 }

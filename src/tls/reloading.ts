@@ -17,7 +17,7 @@ export interface Loader<Content, T> {
 }
 
 /**
- * Returns a function that rereads the files and returns the value made from them. That function is
+ * Creates a getter that rereads the files and returns the value made from them. The getter is
  * called for each handshake, so that the files can change without a restart, as in etcd. If the
  * files are unusable, for example in the middle of a certificate renewal, the previous value
  * remains in use.

@@ -83,7 +83,10 @@ export async function deriveKey(secret: string) {
     }).then(requireSameKey);
   return {
     secret,
-    /** Identifies the key in a greeting. The id is public. */
+    /**
+     * Identifies the key in the plaintext greeting that precedes TLS (peer-secret.ts). The id is
+     * public.
+     */
     id: createHash('sha256').update(point).digest().subarray(0, KEY_ID_BYTES),
     /**
      * `connect` performs the caller's side of the handshake, and `accept` performs the listener's

@@ -60,7 +60,7 @@ export async function dial(
   const socket = connect({
     ...(path ? { path } : { host, port }),
     // The DNS lookup continues even if this attempt times out. If the DNS server is slow, a later
-    // attempt can then use its answer.
+    // attempt can then use the result of this lookup.
     lookup: lookupUntil(signal),
     noDelay: true,
     autoSelectFamilyAttemptTimeout: ADDRESS_MS,
@@ -97,8 +97,8 @@ export async function dial(
 }
 
 /**
- * Converts the error of a failed connection attempt. If the host has several addresses, `error`
- * contains one error for each of them.
+ * Converts the error of a failed connection attempt to a PortClosedError or a plain Error. If the
+ * host has several addresses, `error` contains one error for each of them.
  */
 function toDialError(error: NodeJS.ErrnoException): Error {
   const errors =

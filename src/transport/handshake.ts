@@ -29,8 +29,8 @@ export interface Caller {
    */
   checkCertificate(peerURLs: readonly string[]): string | null;
   /**
-   * Whether a process that has the same member ID as the caller, and the given incarnation ID,
-   * still answers requests.
+   * Whether the process identified by the caller's member ID and `incarnationId` still answers
+   * requests.
    */
   isRunning(incarnationId: bigint): Promise<boolean>;
 }
@@ -38,6 +38,6 @@ export interface Caller {
 export interface HandshakeAnswer {
   /** This member's own introduction. If present, it is sent to the caller before any refusal. */
   readonly introduction?: Introduction;
-  /** If present, the connection is refused and closed with this status. */
+  /** The status with which to close a refused connection. Absent if the caller is accepted. */
   readonly refusal?: CallStatus | undefined;
 }

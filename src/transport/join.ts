@@ -40,7 +40,7 @@ export interface PeerCall extends PeerSecurity {
 
 /**
  * Asks a replica to describe itself. Falls back to DescribeCluster if the replica does not offer
- * the Join service. This is the case for some members while a static cluster migrates to `--join`.
+ * the Join service. Some members lack that service while a static cluster migrates to `--join`.
  */
 export function askReplica(call: PeerCall): Promise<Replica> {
   return describeReplica(call).catch((thrown: unknown) => {
@@ -50,8 +50,8 @@ export function askReplica(call: PeerCall): Promise<Replica> {
 }
 
 /**
- * Asks a member of a static cluster to describe itself. Such a member offers the Join service only
- * while it has no data.
+ * Asks a member of a static cluster to describe itself. If the member has data, it answers
+ * DescribeCluster. Otherwise this function falls back to the Join service.
  */
 export function askStaticMember(call: PeerCall): Promise<Replica> {
   return describeMember(call).catch((thrown: unknown) => {

@@ -21,13 +21,14 @@ import { MalformedMessageError, WireReader, WireWriter } from '../rpc/wire.js';
 /**
  * The maximum number of items (fields, embedded messages and packed values) in a message. The limit
  * is needed because an empty item takes two bytes on the wire but a hundred bytes when decoded. The
- * largest legitimate message reports the remaining times of 50,000 leases, and contains a quarter
- * as many items as this limit allows.
+ * largest legitimate message reports the remaining TTLs of 50,000 leases, which takes about 250,000
+ * items.
  */
 const MAX_MESSAGE_ITEMS = 1_000_000;
 /**
- * The highest index that a received snapshot may have. A higher one would leave the log too little
- * room to grow. Even at a million entries per second, a log takes a hundred years to get this far.
+ * The highest index that a received snapshot may have. Log indexes must stay below 2^53, so a
+ * higher one would leave the log too little room to grow. Even at a million entries per second, a
+ * log takes a hundred years to get this far.
  */
 const MAX_SNAPSHOT_INDEX = 2 ** 52;
 

@@ -52,7 +52,10 @@ export interface PeerOptions extends PeerSecurity {
   readonly mayBeAbsent?: (id: MemberId) => boolean;
 }
 
-/** The two connections to a peer, one opened by each end, that carry one kind of message. */
+/**
+ * A pair of connections that carry one kind of message. This member opens one of them, and the peer
+ * opens the other.
+ */
 class Line {
   /** The connection that this member has opened. */
   own: PeerStream | null = null;
@@ -82,7 +85,7 @@ export class Peer {
   readonly #lines = [this.#messages, this.#entries];
   readonly #closing = new AbortController();
   /**
-   * Notified when a connection was opened or has ended, and when an attempt to connect has failed.
+   * Notified when a connection opens or closes, and when a connection attempt fails.
    */
   readonly #changed = new Condition();
   /** The URLs at which nothing listens. */
@@ -254,8 +257,8 @@ export class Peer {
       } catch (thrown) {
         failures++;
         // A rejection shows that the peer is running, so reset the count of unexpected failures.
-        // This matters for a peer that is joining. Such a peer first rejects connections, and then
-        // closes its port for a moment when it becomes a member.
+        // Otherwise a joining peer would be reported as unreachable, because it first rejects
+        // connections and then closes its port for a moment when it becomes a member.
         if (thrown instanceof RejectedError) unexpected = 0;
         unexpected = this.options.mayBeAbsent?.(this.id) ? 0 : unexpected + 1;
         if (!signal.aborted) this.#onUnconnected(url, asError(thrown), unexpected);

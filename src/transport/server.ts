@@ -46,7 +46,10 @@ interface PeerPortOptions {
    * has been identified as a member.
    */
   readonly budget?: MemoryBudget;
-  /** Handles the Join service. A member of a static cluster sets it only while it has no data. */
+  /**
+   * Handles the Join service. A member of a static cluster sets this field only while the member
+   * has no data.
+   */
   readonly join?: JoinHandler | undefined;
   /** Describes the cluster. Returns null while this member does not know its cluster yet. */
   readonly describeCluster?: () => ClusterDescription | null;
@@ -69,8 +72,8 @@ export interface PeerServer {
  */
 const WINDOW_BYTES = 4 * 1024 * 1024;
 /**
- * How long a connection may be silent before the server pings it. Connected members also ping each
- * other when a connection is silent.
+ * How long a connection may be silent before the server pings it. The member that opened the
+ * connection sends its own pings, at a shorter interval (see peer.ts).
  */
 const KEEPALIVE_MS = 10_000;
 /**
@@ -224,8 +227,9 @@ function streamHandler(
  */
 function describeService({ describeCluster, join, tls }: PeerPortOptions, onRejected: OnRejected) {
   /**
-   * Returns why the caller's certificate cannot belong to a member, or null if it can. If
-   * `peerURLs` is given, the certificate must be valid for the member with these URLs.
+   * Checks that the caller's certificate is valid for a member. Returns an error status if it is
+   * not, and otherwise null. If `peerURLs` is given, the certificate must be valid for the member
+   * with these URLs.
    */
   const check = (call: CallContext, peerURLs?: readonly string[]): CallStatus | null => {
     const hosts = peerURLs ? toHosts(peerURLs) : null;
@@ -264,7 +268,7 @@ function describeService({ describeCluster, join, tls }: PeerPortOptions, onReje
   return methods;
 }
 
-/** Admits a replica to the cluster, but refuses it if the members could not use its peer URLs. */
+/** Admits a replica to the cluster, after checking that its peer URLs are usable. */
 async function admit(join: JoinHandler, args: AdmitArgs): Promise<ClusterDescription> {
   const { peerURLs } = args;
   if (peerURLs.length === 0 || !peerURLs.every(parseEndpoint)) {

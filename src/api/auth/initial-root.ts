@@ -1,7 +1,7 @@
 /*
  * Implements `--initial-root-password-file`. This module creates the user root and enables
- * authentication, using the same three commands as an administrator would. Because every release
- * knows these commands, this works even if some member runs release 0.2.0 or has not started yet.
+ * authentication, using the same three commands as an administrator would. Every release knows
+ * these commands, so the setup works even if some member runs release 0.2.0 or has not started yet.
  *
  * The auth revision shows which command is next, so any member can continue the sequence after a
  * crash, and several members can run it concurrently (docs/design/backups.md).
@@ -53,8 +53,9 @@ export async function createInitialRoot(parts: InitialRootParts): Promise<boolea
 }
 
 /**
- * Derives the next command from the auth revision. This works because each change of users and
- * roles raises that revision, and so does `auth disable`.
+ * Returns the next step in setting up the root user, or null if there is none. The auth revision
+ * shows how many steps are done, because every change to users or roles increments it.
+ * `auth disable` increments it too, so the setup does not enable authentication a second time.
  */
 function nextOperation(auth: AuthView): AuthOperation | null {
   if (auth.isEnabled) return null;

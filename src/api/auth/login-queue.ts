@@ -62,8 +62,8 @@ export class LoginQueue {
   #isRunning = false;
 
   /**
-   * Runs `work` in its turn. Rejects if the call is cancelled. A job that has already started still
-   * runs to completion, and the other jobs wait for it.
+   * Queues `work` as a job. Rejects if the call is cancelled. Cancellation does not interrupt a
+   * running job, so the other jobs keep waiting until it has finished.
    *
    * @param group the name of the job's group, such as a user name. Groups take turns, so a group
    *   gets no extra turns by using more connections
@@ -122,8 +122,8 @@ export class LoginQueue {
   }
 
   /**
-   * Puts the connection in the queue, in the group of its next job. Forgets the connection if it
-   * has no jobs left.
+   * Queues the connection under the group that its next job belongs to. Forgets the connection if
+   * it has no jobs left.
    */
   #place(connection: Connection): void {
     const { address } = connection;

@@ -55,8 +55,9 @@ export function noPassword(): KvError {
  * never uses more than one processor core.
  *
  * Correct passwords are cached, but the cache is consulted only when the call's turn in the queue
- * comes. Otherwise an attacker could test a guess cheaply, by checking whether the response comes
- * at once. Every wrong password is hashed and counted as a failure.
+ * comes. If cached passwords skipped the queue, an attacker could test a guess cheaply, because
+ * only a correct guess would be answered at once. Every wrong password is hashed and counted as a
+ * failure.
  */
 export class Passwords {
   readonly counts = { failed: 0 };
@@ -71,8 +72,8 @@ export class Passwords {
   readonly #verified = new LRUCache<string, true>({ max: MAX_VERIFIED });
   readonly #secret = randomBytes(32);
   /**
-   * A dummy hash that is used when a user's hash is missing or unusable, so that the check takes as
-   * long as it does for a wrong password.
+   * If a user's hash is missing or unusable, the password is compared with this dummy hash. The
+   * login then takes the same time as a login with a wrong password.
    */
   readonly #unknownHash: string;
 
@@ -131,8 +132,8 @@ export class Passwords {
   }
 
   /**
-   * Queues `work` in the group of the user `name`. A host's connections that log in as the same
-   * user share one turn, so attempts to guess one user's password barely delay other users.
+   * Queues `work`, grouped by user name. All logins from one host for the same user share one turn
+   * in the queue, so attempts to guess one user's password barely delay other users.
    */
   #inTurn<T>(name: string, call: WaitingCall, work: Work<T>): Promise<T> {
     return this.#queue.run(call, work, shortText(name));

@@ -72,8 +72,8 @@ export class SimpleTokens implements TokenScheme {
     };
     const found = find();
     if (found) return found;
-    // Look again after a linearizable read, because this member may not have applied the entry that
-    // created the token yet.
+    // Look again after a linearizable read, because this member may not yet have applied the entry
+    // that created the token.
     const read = this.#reads.fromNow();
     return this.#unknown.run(call, async (endTurn) => {
       await read(endTurn);

@@ -36,8 +36,8 @@ export class ResponseWriter {
     private readonly memory: ConnectionMemory,
     private readonly onError: (error: Error) => void,
   ) {
-    // The memory budget stops counting the messages of a closed connection, but a task that waits
-    // for its turn can keep this object alive.
+    // Drop the queued messages when the response closes. Otherwise a task that is waiting in the
+    // scheduler could keep them in memory after the memory budget has stopped counting them.
     response.once('close', () => (this.#queue = new Fifo()));
   }
 

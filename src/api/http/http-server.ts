@@ -188,9 +188,8 @@ export class HttpServer {
 
 /**
  * Returns a listener for a socket's data. The listener passes the data to `onChunk` when the
- * scheduler gives the connection its next turn. Until then, the data is charged to `memory` and
- * kept in the socket's buffer, so that the socket does not emit `end` before the data has been
- * handled.
+ * scheduler gives the connection its next turn. Until then, the data is charged to `memory`. It
+ * waits in the socket's own buffer, which keeps the socket from emitting `end` too early.
  */
 function inTurns(
   socket: Socket,

@@ -14,8 +14,7 @@ interface PageContent {
   readonly status: number;
   readonly text: string;
   /**
-   * The default is plain text. As in etcd, /health also uses this default, although its body is
-   * JSON.
+   * Defaults to plain text. As in etcd, even the JSON body of /health is labelled as plain text.
    */
   readonly contentType?: string;
 }

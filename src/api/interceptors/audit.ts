@@ -130,7 +130,7 @@ export class Audit {
     });
   }
 
-  /** Writes the counts of omitted calls that have not been reported yet. */
+  /** Logs how many calls have been left out of the audit log since the last such report. */
   close(): void {
     this.#closed.abort();
     this.#writeOmissions();

@@ -2,17 +2,18 @@ import { type Clock, every } from '../../lib/clock.js';
 import type { MemberApi } from '../../member/api.js';
 
 /**
- * Streams end after this many consecutive checks without a leader, as in etcd. There is one check
- * per election timeout.
+ * Streams that require a leader end when this many consecutive checks have found no leader, as in
+ * etcd. There is one check per election timeout.
  */
 const CHECKS_WITHOUT_LEADER = 4;
 
 /**
- * Ends the streams that require a leader when the member has had no leader for some time.
+ * If the member has had no leader for some time, this class ends the streams that require one.
  *
- * Such a stream may be opened during an election. After a leader fails, many clients reopen their
- * watches on members that do not know the new leader yet. Rejecting these watches would end them
- * permanently, because etcd's clients do not retry a rejected watch.
+ * Such a stream is not rejected when it opens, even if there is no leader at that moment. After a
+ * leader fails, many clients reopen their watches on members that do not know the new leader yet.
+ * Rejecting these watches would end them permanently, because etcd's clients do not retry a
+ * rejected watch.
  */
 export class LeaderMonitor {
   readonly #streams = new Set<() => void>();

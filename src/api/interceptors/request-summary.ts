@@ -12,8 +12,8 @@ const MAX_SHOWN = 16;
 const UNREADABLE = /[^\P{C}]|\ufffd/u;
 
 /**
- * Describes a key or a range of keys in the fields `key` and `rangeEnd`. A value that is not
- * readable text is given in `keyBase64` or `rangeEndBase64` instead.
+ * Describes a key or a range of keys in the fields `key` and `rangeEnd`. If either is not readable
+ * text, the field `keyBase64` or `rangeEndBase64` replaces it.
  */
 export type KeySummary = Readonly<Record<string, string>>;
 

@@ -76,8 +76,8 @@ export class SlowRequests {
       outcome: STATUS_NAMES.get(failure?.code ?? Status.OK) ?? 'UNKNOWN',
       ...(failure && { reason: failure.message }),
     });
-    // Defer the log line, because Node.js reports a garbage collection only at the end of the event
-    // loop turn.
+    // Defer the log line so that `gcMs` is complete. Node.js reports a garbage collection only at
+    // the end of the event loop turn.
     this.parts.clock.defer(() => this.#log.warn(method.path, details, 'request took too long'));
   }
 }

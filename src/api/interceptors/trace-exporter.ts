@@ -9,8 +9,8 @@ import { toAttributes } from './tracing.js';
 const EXPORT = '/opentelemetry.proto.collector.trace.v1.TraceService/Export';
 
 /**
- * These values are the same as in OpenTelemetry's own packages. Spans are dropped while the queue
- * is full.
+ * The settings for batching match the defaults of OpenTelemetry's own packages. New spans are
+ * dropped while MAX_QUEUED spans are waiting to be sent.
  */
 const INTERVAL_MS = 5_000;
 const MAX_QUEUED = 2048;

@@ -71,7 +71,7 @@ export function authService(
       return encoder.encode(member.revision, method.response.encode(answer(request, call)));
     });
 
-  /** Users may read only their own account and roles, but root may read everything. */
+  /** Root may read all accounts and roles. Other users may read only their own. */
   const requireOwn = (call: CallContext, isOwn: boolean): void => {
     if (!isOwn) member.auth.permissionsFor(call.caller ?? null)?.checkRoot();
   };

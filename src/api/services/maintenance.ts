@@ -56,8 +56,8 @@ export function maintenanceService(
           HashKVResponse.encode({ hash, compactRevision, hashRevision }),
         );
       }),
-      // In etcd this is the CRC of the database file. Here it is the hash of the keys, which can be
-      // compared between members.
+      // etcd's Hash method returns the CRC of the database file. raftkv returns the hash of the
+      // keys, which can be compared between members.
       unary(MaintenanceService.Hash, logger, async () => {
         const { hash } = await member.maintenance.hashKV(0);
         return encoder.encode(member.revision, HashResponse.encode({ hash }));
@@ -172,7 +172,7 @@ async function checkDowngrade(
 const CHUNK_BYTES = 256 * 1024;
 /**
  * The maximum number of snapshots that a member sends concurrently. While a snapshot is being sent,
- * the disk space of data that is deleted in the meantime cannot be freed.
+ * deleting data does not free its disk space.
  */
 const MAX_SNAPSHOTS = 8;
 

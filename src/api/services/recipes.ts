@@ -53,7 +53,7 @@ const NAME_COPIES = 4;
  */
 const DEFAULT_TTL_SECONDS = 60;
 
-/** The services of the member that the recipes use. */
+/** The dependencies of the recipes. */
 export interface RecipeParts {
   readonly member: MemberApi;
   readonly services: LocalServices;
@@ -203,7 +203,7 @@ export interface OwnedKey {
   readonly lease: LeaseId;
   /**
    * `entryRevision` is the revision at which the key was created or found. `ownerRevision` is the
-   * revision at which it was seen to be the oldest key, and thus the owner.
+   * revision at which a read showed that the key was the oldest in the queue, and thus the owner.
    */
   readonly entryRevision: number;
   readonly ownerRevision: number;
@@ -212,10 +212,10 @@ export interface OwnedKey {
 /**
  * Runs the calls of the services Lock and Election.
  *
- * Calls with the same name and lease use the same key. While this member is paused, a client may
- * retry its call on another member, and the two calls can reach the Raft log in either order. Each
- * call therefore writes the key even if it exists, so that the other call can tell that the key is
- * still in use.
+ * Calls with the same name and lease use the same key. If this member stalls, a client may retry
+ * its call on another member, and the two calls can reach the Raft log in either order. A call that
+ * fails normally removes its key. Each call therefore writes the key even if it exists, so that a
+ * failing call can tell from the changed mod revision that another call uses the key.
  *
  * Invariant: once a call has told its client that the key owns the lock or leads the election, the
  * failure of another call never removes that key.

@@ -12,8 +12,9 @@ export interface EventStyle {
 }
 
 /**
- * The maximum number of responses cached for the same events. Responses differ by watch id, and a
- * small cache is enough because most streams use the same few watch ids, counting up from 0.
+ * The maximum number of responses cached for the same events. Each watch id needs its own response.
+ * A small cache is enough, because most streams number their watches from 0 and thus use the same
+ * few ids.
  */
 const KEPT_RESPONSES = 8;
 

@@ -16,8 +16,8 @@ import type { WholeResponse, WholeResponses } from './whole-responses.js';
 const MAX_WHOLE_RESPONSE_BYTES = 128 * 1024 * 1024;
 
 /**
- * The status that ends the stream of a client that does not read its responses. Clients reconnect
- * after this status and resume their watches.
+ * The status that ends a stream if the client does not read its responses. A client that receives
+ * it reconnects and resumes its watches.
  */
 const UNREAD: CallStatus = etcd(
   Status.UNAVAILABLE,
@@ -66,7 +66,7 @@ interface Transfer {
 export class WatchSender {
   isClosed = false;
   /**
-   * Watches that were paused because the client was slow, in the order in which they were paused.
+   * The watches that are paused because their events could not be sent, longest waiting first.
    */
   readonly #waiting = new Set<SentWatch>();
   /**
@@ -115,7 +115,10 @@ export class WatchSender {
     return true;
   }
 
-  /** Like `sendEvents`, but only checks whether events could be sent. */
+  /**
+   * Returns whether events of this watch can be sent now. If they cannot, and the stream is open,
+   * the sender records the watch as waiting and resumes it later.
+   */
   canSend(watch: SentWatch): boolean {
     // A closed stream can still have watches, because they are cancelled in later turns of the
     // event loop.
@@ -160,7 +163,8 @@ export class WatchSender {
   }
 
   /**
-   * Whether the stream has room for these buffers. If not, the stream is blocked until `#onDrain`.
+   * Returns whether the stream has room for these buffers. If it has none, marks the stream as
+   * blocked until `#onDrain` runs.
    */
   #hasRoomFor(buffers: readonly Buffer[]): boolean {
     const bytes = buffers.reduce((sum, buffer) => sum + buffer.length, 0);

@@ -208,8 +208,8 @@ export class WatchStream implements StreamListener {
   }
 
   /**
-   * Cancels each watch whose user may no longer read the watched keys. etcd keeps such watches
-   * running.
+   * Cancels each watch whose user has lost permission to read the watched keys. This differs from
+   * etcd, which keeps such watches running.
    */
   #onAuthChanged(): void {
     if (!this.context.member.auth.view.isEnabled) return;
@@ -330,7 +330,8 @@ class Subscription implements WatchListener, SentWatch {
   hadEvents = false;
   isCompacted = false;
   /**
-   * The underlying watch in the member. It is set before the stream registers this subscription.
+   * The underlying watch in the member. The stream sets this field before it registers the
+   * subscription.
    */
   source!: Watch;
 

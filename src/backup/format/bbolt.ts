@@ -355,7 +355,7 @@ export interface Bucket {
 const PAGE_BYTES = 4096;
 /**
  * The minimum size of a leaf. Leaves span many pages, so that the unused space in the last page of
- * each leaf is negligible. bbolt splits such a large leaf when it modifies it.
+ * each leaf is negligible. bbolt accepts such large leaves, and splits one when it is modified.
  */
 const MIN_LEAF_BYTES = 128 * 1024;
 /**

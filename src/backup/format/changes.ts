@@ -54,7 +54,8 @@ export function parseRevisionKey(key: Buffer) {
 
 /** Decodes and checks the records in one page of the bucket named `key`. */
 export function decodeChanges(page: readonly Pair[]): Change[] {
-  // `etcdutl snapshot restore --bump-revision` writes an empty record to increase the revision.
+  // Skip empty records. `etcdutl snapshot restore --bump-revision` writes one to raise the
+  // revision.
   const records = page.filter(([, value]) => value.length > 0);
   return records.map(([revision, value]) => {
     const { main, sub, isDeletion } = parseRevisionKey(revision);
@@ -88,8 +89,8 @@ export function maskLease(lease: bigint, mask: bigint): bigint {
 }
 
 /**
- * Checks that the changes are in order, and that none is missing after the compact revision,
- * because watches read the changes consecutively.
+ * Checks that the changes are in order and have no gaps after the compact revision. Watches rely on
+ * this, because they read the changes consecutively.
  */
 export class HistoryCheck {
   #last: Revision = { main: FIRST_REVISION, sub: Infinity };

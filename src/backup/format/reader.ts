@@ -189,7 +189,7 @@ export class EtcdBackup {
   }
 
   /**
-   * Returns the record of which cluster and timeline the backup came from. Backups from etcd and
+   * Returns the record that identifies the backup's cluster and timeline. Backups from etcd and
    * from release 0.2.0 have no such record.
    */
   origin(): BackupOrigin | undefined {
@@ -224,7 +224,7 @@ export class EtcdBackup {
     return runToEnd(this.censusInSteps(maxMemoryBytes));
   }
 
-  /** Like `census`, but in steps, for a member that is serving requests at the same time. */
+  /** Like `census`, but works in steps, so that the member can serve requests in between. */
   *censusInSteps(maxMemoryBytes: number): Generator<void, Census> {
     /** The size of each key with its value, or 0 if the key is deleted. */
     const sizes = new StringMap<number>();
@@ -351,8 +351,8 @@ export class EtcdBackup {
 
   /**
    * If a key still refers to a missing lease after all changes have been read, writes that key
-   * again without a lease. Otherwise the restored member would refuse to start. etcd also keeps
-   * such keys, and logs an error.
+   * again without a lease. Otherwise the restored member would refuse to start. The key is kept
+   * because etcd keeps it too, although etcd logs an error.
    */
   *#withoutLease(): Iterable<KvWrite[]> {
     if (this.#orphans.size === 0) return;

@@ -26,9 +26,9 @@ import { BboltFile } from './bbolt.js';
 import { type Census, EtcdBackup, inBatches } from './reader.js';
 
 /**
- * If a restore is due, replaces the keys, leases, users and alarms in the store with the contents
- * of the uploaded backup. If the backup is invalid, nothing is replaced. Call this function before
- * the state machine is opened.
+ * If a client has finished uploading a backup for a restore, replaces the keys, leases, users and
+ * alarms in the store with the contents of that backup. If the backup is invalid, nothing is
+ * replaced. Call this function before the state machine is opened.
  *
  * The uploaded backup stays in the store until the final write, so after a crash the next call can
  * start over.
@@ -133,9 +133,9 @@ function isInvalid(thrown: unknown): thrown is Error {
 
 /**
  * Returns the writes that replace the store's users and roles with those of the backup. A restore
- * must neither leave the store unprotected nor lock out its administrators. If authentication is
- * enabled, it therefore stays enabled, and the current users with the role root are kept. The auth
- * revision increases, so that existing signed tokens become outdated.
+ * must neither leave the store unprotected nor lock out its administrators. So if authentication is
+ * enabled before the restore, it stays enabled, and the existing users with the root role are kept.
+ * The auth revision increases, so that existing signed tokens become outdated.
  */
 async function mergedAuth(store: KvStore, restored: readonly KvWrite[]): Promise<KvWrite[]> {
   const present = new AuthStore(await loadTable(store, 'auth', decodeAuthRecord));
@@ -153,8 +153,8 @@ async function mergedAuth(store: KvStore, restored: readonly KvWrite[]): Promise
   const highest = Math.max(present.revision, former.revision);
   const value = AuthSettings.encode({
     isEnabled: present.isEnabled || former.isEnabled,
-    // If the auth revision still has its initial value, keep it, because that value tells
-    // `--initial-root-password-file` that the store has never had users.
+    // If the auth revision still has its initial value, keep it, because the code for
+    // `--initial-root-password-file` uses that value to recognize a store that has never had users.
     revision: highest === FIRST_AUTH_REVISION ? highest : highest + 1,
   });
   writes.set(toText(SETTINGS_KEY), { table: 'auth', key: SETTINGS_KEY, value });

@@ -43,8 +43,8 @@ const MAX_LEASE_BYTES = 41;
 
 /**
  * Yields the content of a backup file, in the format that reader.ts describes. The file has no
- * `storageVersion`, because etcd rejects versions above its own, and nothing in the file needs a
- * recent version.
+ * `storageVersion`, because etcd rejects a file whose storage version is newer than its own.
+ * Nothing in the file requires a recent etcd.
  *
  * @param recordBytes the value of `KvStateMachine.bytes` when `view` was created
  * @throws DamageError
@@ -93,8 +93,9 @@ async function* changePairs(view: View, state: StateRecord): AsyncIterable<Itera
     }
   }
   for await (const page of view.scan('revision')) yield toPairs(page);
-  // After --bump-revision, no key was changed at the latest revision, so that revision has no
-  // record. Add an empty one, because etcdutl takes the revision of a backup from its last record.
+  // --bump-revision raises the revision without changing a key, which leaves the latest revision
+  // without a record. Add an empty record, because etcdutl takes the revision of a backup from its
+  // last record.
   if (last < state.revision) yield [[revisionKey(state.revision), Buffer.alloc(0)]];
 }
 
@@ -125,8 +126,8 @@ function authBuckets(records: readonly AuthRecord[]): Record<string, Bucket> {
 }
 
 /**
- * Returns the pairs of the bucket `meta`. If the finished and the scheduled compact revision
- * differ, etcd completes the compaction when it starts.
+ * Returns the pairs of the bucket `meta`. If `finishedCompactRev` differs from
+ * `scheduledCompactRev`, etcd completes the compaction when it starts.
  */
 function metaPairs(state: StateRecord, clusterId: bigint): Pair[] {
   const compaction = (name: string, revision: number): Pair[] =>

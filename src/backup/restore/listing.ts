@@ -3,8 +3,8 @@ import { newestOfEach, parseBackupName, scheduledAmong } from '../names.js';
 import { newestAmong } from './offers.js';
 
 /**
- * A restore offer (see offers.ts) lists at most this many files with non-standard names. Such a
- * name does not show how new the file's data are.
+ * A restore offer (see offers.ts) lists at most this many files with non-standard names. These
+ * files cannot be narrowed down to the newest one, because their names do not show their age.
  */
 const MAX_FILES = 10;
 
@@ -37,8 +37,8 @@ export const NOTHING: Listing = {
 };
 
 /**
- * Builds the offer that a member sends to the other members. `--restore-from` takes precedence,
- * unless it is an empty folder.
+ * Builds the offer, which tells the other members which backup this member can restore.
+ * `--restore-from` takes precedence over `--backup-dir`, unless it names an empty folder.
  *
  * Invariant: an offer that has no backup and reports no problem means that both locations are
  * empty. Only such an offer allows the cluster to start without data.
@@ -61,7 +61,9 @@ export function buildOffer(backupDir: Listing, restoreFrom: Listing = NOTHING): 
   if (location === undefined) {
     const [first] = unusable;
     const reason = damaged.length > 0 ? 'is damaged' : 'was made obsolete by a later restore';
-    const noOther = `${reason}, and there is no other backup; name one with --restore-from`;
+    const noOther =
+      `${reason}, and no other backup in that location can be used; ` +
+      'specify the backup to restore with --restore-from';
     return { ...offer, backup: undefined, problem: first ? `${first} ${noOther}` : problem };
   }
   const backup = { location, isNamed, time: 0, series: '', revision: 0 };

@@ -87,8 +87,8 @@ export async function restoreBackup(restore: Restore): Promise<number> {
       return revision;
     });
   } catch (thrown) {
-    // Remove the directories that this call created, innermost first. Ignore failures, because a
-    // directory that is not empty is in use by another process.
+    // Remove the directories that this call created, innermost first. If one cannot be removed
+    // because it is not empty, another process is using it, so ignore the error.
     for (const path of [...missing].sort().reverse()) await rmdir(path).catch(() => undefined);
     throw thrown;
   }
@@ -121,8 +121,8 @@ async function fillOrEmpty(
     try {
       await restoreMember(disk, backup, options);
     } catch (thrown) {
-      // The marker (MEMBER_FILE) is removed after the member's other files, so that the member
-      // cannot start after a crash during the cleanup.
+      // MEMBER_FILE marks the restore as unfinished. Remove it after the data, so that a crash
+      // during the cleanup cannot leave partial data that a member would start with.
       for (const name of [kvDatabase(0), ...RAFT_DATABASES, CHECKPOINT_FILE, MEMBER_FILE]) {
         await removeDurably(disk.describeLocation(name));
       }

@@ -28,8 +28,8 @@ export interface RestoreOptions extends ClusterMember {
   /** If set, the restored cluster starts with the alarm RESTORED. */
   readonly automaticRestore?: StateRecord['automaticRestore'];
   /**
-   * Determines what happens after a crash during the restore. If true, a member refuses to start in
-   * the directory. Otherwise the directory counts as empty.
+   * Whether an operator runs the restore. If a manual restore crashes, a member refuses to start in
+   * the directory. If an automatic restore crashes, the member treats the directory as empty.
    */
   readonly isManual?: boolean;
   /** Called periodically with the bytes written so far. If it throws, the restore fails. */

@@ -11,7 +11,7 @@ import type { ClusterMember } from './new-member.js';
  */
 
 /**
- * When the operator is asked to choose a backup, the message lists at most this many.
+ * The maximum number of backups listed in the message that asks the operator to choose one.
  */
 const MAX_LISTED = 10;
 /** The rank of an offer whose `--restore-from` is a file. */
@@ -125,8 +125,8 @@ function eachNameOnce(locations: readonly string[]): string[] {
 }
 
 /**
- * A restore begins a new timeline. Returns the timelines that precede the new one, starting with
- * its parent.
+ * Returns the predecessors of the new timeline that a restore creates. The timeline of the restored
+ * backup comes first.
  */
 export function restoredFrom(location: string, passedOver: readonly string[] = []): bigint[] {
   const names = [location, ...passedOver].flatMap((one) => parseBackupName(one) ?? []);

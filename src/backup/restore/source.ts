@@ -99,8 +99,8 @@ export class RestoreSource implements Restorer {
   }
 
   /**
-   * Returns the path of the backup, or null if it cannot be read right now. Such a failure is not a
-   * reason to restore an older backup.
+   * Returns the path of the backup, or null if it cannot be read right now. An unreadable backup is
+   * not marked as damaged, so a temporary failure never causes an older backup to be restored.
    */
   async #fetch(found: Found): Promise<string | null> {
     try {
@@ -204,8 +204,8 @@ function unknown(problem: string): Listing {
 }
 
 /**
- * The listing for a location that does not exist. It counts as a problem, not as empty, because a
- * missing folder may be on a volume that is not mounted.
+ * Returns the listing for a location that does not exist. The listing reports a problem rather than
+ * an empty folder, because the folder may be on a volume that is not mounted.
  */
 function missing(location: string): Listing {
   const remedy = parseS3Url(location)

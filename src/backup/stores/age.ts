@@ -7,9 +7,9 @@ import { SnapshotStreamError } from '../../storage/errors.js';
 /* Encrypts backups in the format of age (https://age-encryption.org/v1). */
 
 /**
- * Reads `--backup-key-file`, which has the format that `age-keygen` writes. The first key in the
- * file is used to encrypt, and all keys are tried to decrypt. Error messages never show the content
- * of the file.
+ * Reads `--backup-key-file`, which has the format that `age-keygen` writes. Encryption uses the
+ * first key in the file. Decryption tries every key. Error messages never show the content of the
+ * file.
  *
  * @throws ConfigError
  */
@@ -41,9 +41,9 @@ export async function readBackupKeys(path: string) {
      */
     async *decrypt(chunks: AsyncIterable<Buffer>, location: string) {
       /**
-       * Records a missing key or a failure to read `chunks`. These errors must not be reported as
-       * damage to the backup. The age library has no error classes, so the `catch` below could not
-       * otherwise tell these errors from the library's own.
+       * The errors that do not indicate a damaged backup: a missing key, or a failure to read
+       * `chunks`. The `catch` below needs this list to tell them from the errors of the age
+       * library, which has no error classes.
        */
       const failures: Error[] = [];
       const fail = (error: Error): never => {

@@ -247,7 +247,7 @@ export class BackupBucket implements FileStore {
       ending.abort();
       signal.throwIfAborted();
       const error = asError(thrown);
-      // An error that names a system call comes from the local disk.
+      // An error with a `syscall` property comes from the local disk, so it is not a BucketError.
       if (error instanceof RaftkvError || 'syscall' in error) throw error;
       const status = error instanceof RequestError ? error.status : undefined;
       throw new BucketError(this.describeLocation(name), error.message, status);

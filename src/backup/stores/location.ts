@@ -91,8 +91,8 @@ export async function splitLocation(location: string, missing: 'file' | 'folder'
 }
 
 /**
- * Checks that a backup's name matches its content. Backups are ordered by name, so an old backup
- * must not be mistaken for a newer one.
+ * Checks that a backup's name matches its content. A restore picks the newest backup by name, so a
+ * wrong name could make it pick old data.
  */
 async function requireTrueName(path: string, file: ListedFile, files: FileStore): Promise<void> {
   const location = files.describeLocation(file.name);
@@ -114,12 +114,12 @@ async function requireTrueName(path: string, file: ListedFile, files: FileStore)
     );
   }
   // Both the file's name and its content list the timelines that this backup supersedes (`after`).
-  // A wrong entry in the name would make a restore skip the backups of that timeline. So reject the
-  // file if the store has backups of a timeline that the name lists but the content does not.
+  // A restore skips the backups of every timeline that the name lists. So if a timeline is listed
+  // only in the name, and the store has backups of that timeline, reject the file.
   //
-  // A correct name can fail this check too, because `timelinesBefore` adds timelines that ran
-  // concurrently with the backup's timeline. That is acceptable, because an operator has to choose
-  // between concurrent timelines anyway.
+  // A correct name can fail this check too, because `timelinesBefore` also puts timelines into the
+  // name that ran concurrently with the backup's timeline. That is acceptable, because an operator
+  // has to choose between concurrent timelines anyway.
   const unproven = claimed.after.filter((id) => !found.after.includes(id));
   if (file.isNamed || unproven.length === 0) return;
   const stored = scheduledAmong((await files.list()) ?? []);

@@ -8,7 +8,7 @@ export function readVariable(...names: string[]): string | undefined {
 }
 
 /**
- * Returns the proxy for a URL, following the same rules as Go, and therefore as etcd.
+ * Returns the proxy for a URL. It follows the rules of Go's HTTP library, which etcd uses.
  * @throws ConfigError
  */
 export function proxyFor(url: URL): URL | undefined {

@@ -13,8 +13,9 @@ import { proxyFor, readVariable } from './proxy.js';
 /** A request fails if the store sends nothing for this long. */
 const SILENCE_MS = 20_000;
 /**
- * Replaces SILENCE_MS for a request that has a body. This timeout is longer because network buffers
- * can hold megabytes that have not reached the store yet.
+ * Replaces SILENCE_MS for a request that has a body. This timeout is longer because megabytes of
+ * the body can still be in network buffers after the last write, and the store does not respond
+ * until it has received them.
  */
 const UPLOAD_SILENCE_MS = 120_000;
 /** A body is hashed and sent in slices of this size. */

@@ -73,8 +73,8 @@ export interface BackupStore extends Files {
    * backup is damaged.
    *
    * If encryption keys are configured, an unencrypted file is rejected, because anyone with write
-   * access to the store could have created it. It is accepted only if an operator has named it
-   * explicitly and its name does not end with `.age`.
+   * access to the store could have created it. The exception is a file that an operator has
+   * specified explicitly and whose name does not end with `.age`.
    *
    * @param copyPath where to write the content if the file has to be downloaded or decrypted
    */

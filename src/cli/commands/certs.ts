@@ -19,8 +19,8 @@ import { parseArgument, parsed, value } from '../flags.js';
 import { alignedLines, note, type Output, writeOut, writeResult } from '../output.js';
 
 /**
- * The path of the certificate folder on a member's machine. The printed settings use this path, and
- * tell the user to copy the folder there.
+ * The path of the certificate folder on a member's machine. The command prints settings that use
+ * this path, and tells the user to copy the folder there.
  */
 const INSTALLED_FOLDER = '/etc/raftkv/tls';
 const CLIENT_PORT = 2379;

@@ -27,8 +27,8 @@ const check = defineCommand({
     const { identityAtStart } = await import('../../server/data-directory.js');
     const { config, warnings: optionWarnings } = await readConfig(call);
     await checkKeyFiles(config).catch((thrown: unknown) => {
-      // Report a bad TLS file as a failed check (exit code 1), not as a bad argument (exit code
-      // 128) as other commands do.
+      // Report a bad TLS file as a failed check (exit code 1). Other commands report it as a bad
+      // argument (exit code 128).
       throw thrown instanceof TlsFileError ? commandError(thrown.message) : thrown;
     });
     const ids = await identityAtStart(config);

@@ -17,9 +17,9 @@ import { interruption, startProgram, waitForExit } from '../processes.js';
 import { keyLines } from './keys.js';
 
 /**
- * The time that the user's command is given to exit, as a fraction of the TTL. The command receives
- * SIGTERM when a tenth of the TTL remains. This value must be below 0.1, so that the command has
- * exited before the lease expires.
+ * The time between SIGTERM and SIGKILL for the user's command, as a fraction of the TTL. If the
+ * lease cannot be renewed, the command receives SIGTERM when a tenth of the TTL remains. The
+ * fraction must therefore be below 0.1, so that the command has exited before the lease expires.
  */
 const GRACE_PART = 0.08;
 
@@ -151,8 +151,8 @@ export const holder = defineCommand({
 });
 
 /**
- * Replaces control characters, so that the holder of a lock cannot send escape sequences to the
- * user's terminal in the host name that it reports.
+ * Replaces control characters, so that a lock holder cannot use its host name to send escape
+ * sequences to the user's terminal.
  */
 function printable(text: string): string {
   return text.replace(/\p{Cc}/gu, '?');

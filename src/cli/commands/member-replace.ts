@@ -24,9 +24,9 @@ export interface Replacement {
 
 /**
  * Plans the remaining steps from the current state of the cluster, so that an interrupted
- * replacement can continue. The failed member is removed first, because it increases the quorum for
- * all other steps as long as it is a voter. In the result, `joined` is the new member, if it has
- * already been added.
+ * replacement can continue. The failed member is removed first, because otherwise it would count as
+ * a voter and could raise the quorum that the other steps need. In the result, `joined` is the new
+ * member, if it has already been added.
  * @throws Failure when the replacement is unsafe, or the arguments do not match the cluster
  */
 export function planReplacement(
@@ -75,9 +75,9 @@ export function planReplacement(
 }
 
 /**
- * Returns the ID of the failed member, or 0 if an interrupted run has already removed it. In that
- * case, `text` (the name or ID that the user gave) either matches no member, or matches only a new
- * member that reuses the failed member's name.
+ * Returns the ID of the failed member, which the user has specified by name or ID in `text`.
+ * Returns 0 if an earlier, interrupted run has already removed the member and added its
+ * replacement. A replacement that reuses the name is not mistaken for the failed member.
  * @throws Failure
  */
 export function findFailed(
@@ -96,8 +96,8 @@ export function findFailed(
 }
 
 /**
- * Waits until the member that we ask has applied all committed changes, and then returns the state
- * of the cluster.
+ * Returns the state of the cluster. A linearizable read first makes sure that the responding member
+ * has applied all committed changes.
  */
 async function viewCurrentCluster(globals: Globals) {
   await send(globals, ClusterService.MemberList, { linearizable: true });
@@ -105,8 +105,8 @@ async function viewCurrentCluster(globals: Globals) {
 }
 
 /**
- * Returns the global options without the endpoints that do not answer, because each step would
- * otherwise wait for them. The endpoints of learners are removed too.
+ * Returns a copy of `globals` whose endpoints are limited to the voters that respond, if there are
+ * any. An unresponsive endpoint would delay every step of the replacement.
  */
 async function withAnswering(globals: Globals): Promise<Globals> {
   const { answers } = await askForStatus(globals);

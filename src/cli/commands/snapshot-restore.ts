@@ -159,8 +159,8 @@ async function describeConsequences(
 }
 
 /**
- * Runs the restore. Resolves to the new revision, or to null if restoring the backup has enabled
- * authentication.
+ * Runs the restore. Resolves to the new revision, or to null if this client may no longer read the
+ * revision because the restore has enabled authentication.
  */
 async function execute(
   client: Client,

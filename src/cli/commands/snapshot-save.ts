@@ -117,13 +117,14 @@ export async function saveAt(
 }
 
 /**
- * Fails if the cluster encrypts its backups. An unencrypted backup in the folder could block a
- * later restore, because a member with a backup key refuses such a file and waits.
+ * Refuses to save an unencrypted backup in the folder if the cluster encrypts its own backups. The
+ * unencrypted file could block a later restore, because a member with a backup key refuses such a
+ * file and waits.
  */
 async function requireUnencryptedBackups(globals: Globals, folder: string): Promise<void> {
   const answer = await send(globals, ClusterStatusService.Members, {}).catch((thrown: unknown) => {
-    // Skip the check if the call fails for any reason other than an unreachable server. For
-    // example, an etcd server does not have this service.
+    // If the server is reachable but the call fails, skip the check. For example, the call always
+    // fails on etcd, which lacks this service.
     if (thrown instanceof ClientError && thrown.code !== 'CLIENT_UNREACHABLE') return null;
     throw thrown;
   });

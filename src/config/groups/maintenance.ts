@@ -57,8 +57,8 @@ export const maintenance = {
   compactHashCheckEnabled: {
     kind: boolean,
     help:
-      'After each compaction, let the leader compare the data that the members have kept. Must ' +
-      'be the same on all members.',
+      'Make the leader periodically compare the data that the members kept after compaction. ' +
+      'Set this option to the same value on all members.',
   },
   compactHashCheckTimeMs: {
     kind: duration(1_000, YEAR),

@@ -68,7 +68,7 @@ interface MembersResponse {
   readonly verdict?: Verdict;
 }
 
-/** The latest response; null before the first one. */
+/** The most recently received list of members and their status. Null until it has been loaded. */
 export const cluster = signal<MembersResponse | null>(null);
 
 export const members = computed(() =>

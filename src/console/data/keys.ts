@@ -170,7 +170,8 @@ export async function* watchKeys(
 export async function* followKey(key: Bytes, signal: AbortSignal): AsyncGenerator<KeyState> {
   const state = await readKey(key, signal);
   yield state;
-  // Watch from the revision of the read, because the key's own revision may have been compacted.
+  // Start after the revision at which the key was read. Starting at the key's `modRevision` could
+  // fail, because that revision may have been compacted.
   for await (const events of watchKeys(key, '', state.revision + 1, signal)) {
     const { isDelete, entry } = events.at(-1)!;
     yield { entry: isDelete ? null : entry, revision: entry.modRevision };

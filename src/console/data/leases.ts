@@ -119,8 +119,8 @@ export async function readCoordination(leases: Map<string, LeaseDetails>, signal
     if (participant) participants.push(participant);
   });
   participants.sort((a, b) => a.entry.createRevision - b.entry.createRevision);
-  // A call of `Coordinator.once` claims a key, which can be the same as the name of a lock. Keep
-  // such claims and locks in separate groups.
+  // A `Coordinator.once` call and an unrelated lock can use the same name, so keep them in separate
+  // groups.
   const queues = groupBy(participants, ({ name, kind }) => `${name}\0${kind === 'once'}`);
   return {
     /** The participants of each lock or election. The first is the lock's holder or the leader. */

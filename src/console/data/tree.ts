@@ -77,8 +77,8 @@ export class KeyTree {
   }
 
   /**
-   * Returns the index of a row. If that row has disappeared, returns the index of the next row, or
-   * of the closed folder that now hides the missing row.
+   * Returns the index of a row. If the row is now hidden in a closed folder, returns the folder's
+   * index. If the row was deleted, returns the index of the next row.
    */
   indexOf({ path, parent }: Row): number {
     const rows = this.rows.peek();
@@ -214,21 +214,27 @@ export class KeyTree {
     }
   }
 
-  /** Returns the child that contains `key`, and adds that child first if it is missing. */
+  /**
+   * Returns the row in `parent` for `key`, or for the subfolder that contains `key`. Adds the row
+   * if it is missing.
+   */
   #add(parent: Folder, key: Bytes): Row {
     const path = this.#pathIn(parent, key);
     const at = search(parent.children, path);
     if (parent.children[at]?.path === path) return parent.children[at];
     const folder = this.#separatorIn(parent, key) < 0 ? undefined : new Folder(path, parent);
     // Many clients start all keys with the separator, as in `/app/x`. The tree would then show only
-    // the folder `/`, so open it from the start.
+    // the folder `/`, so open that folder automatically.
     if (folder && path === this.separator) folder.isOpen = true;
     const row = { path, parent, folder };
     parent.children.splice(at, 0, row);
     return row;
   }
 
-  /** The path of the child that contains `key`. */
+  /**
+   * Returns the path of the subfolder that contains `key`, or `key` itself if it is directly in
+   * `folder`.
+   */
   #pathIn(folder: Folder, key: Bytes): Bytes {
     const at = this.#separatorIn(folder, key);
     return at < 0 ? key : key.slice(0, at + this.separator.length);

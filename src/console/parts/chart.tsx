@@ -24,8 +24,8 @@ export function Chart({ title, unit, times, series }: ChartProps) {
   const plot = useRef<uPlot | null>(null);
   useEffect(() => {
     const container = ref.current!;
-    // A canvas cannot use CSS custom properties, so set each property as the container's color and
-    // read back the color that it has in the current theme.
+    // A canvas cannot use CSS custom properties. To resolve a property for the current theme,
+    // assign it to the container's `color` and read the computed style.
     const color = (name: string): string => {
       container.style.color = `var(${name})`;
       return getComputedStyle(container).color;

@@ -33,8 +33,8 @@ export function Dialog({ title, children }: DialogContent) {
   useEffect(() => {
     const opener = document.activeElement as HTMLElement | null;
     ref.current?.showModal();
-    // Return the focus to the element that opened the dialog. The browser would do that by itself
-    // only if the dialog were closed before being removed from the DOM.
+    // Return the focus to the element that opened the dialog. The browser does not restore the
+    // focus when a dialog is removed from the DOM while it is still open.
     return () => opener?.focus();
   }, []);
   return (

@@ -240,8 +240,8 @@ function Placeholder({ tree, row }: { readonly tree: KeyTree; readonly row: Row 
 }
 
 /**
- * If keys change faster than this, the tree stops showing changes live. At such a rate the rows
- * would only flicker, and the watch would put load on the member.
+ * If keys change faster than this, the tree turns off live updates. At such a rate the rows would
+ * only flicker, and the watch would put load on the member.
  */
 const MAX_CHANGES_PER_SECOND = 500;
 
@@ -276,7 +276,7 @@ function useLiveChanges(tree: KeyTree): boolean {
       }
     } catch (error) {
       // Reload only after a compaction. After other errors the tree is still usable, and the page
-      // header already tells the user if the member is not responding.
+      // header already reports an unresponsive member.
       if (error instanceof CompactedError) tree.reload();
       throw error;
     }

@@ -23,7 +23,7 @@ export function VirtualList<Item>({
   list,
   ...attributes
 }: VirtualListProps<Item>) {
-  /** The scroll position and the visible height, both measured in groups of rows. */
+  /** The scroll position and the visible height, both in units of GROUP rows. */
   const [first, setFirst] = useState(0);
   const [visible, setVisible] = useState(0);
   useLayoutEffect(() => {

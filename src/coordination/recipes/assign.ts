@@ -47,8 +47,8 @@ const MAX_ITEM_LENGTH = 1_000;
  */
 const ROUND_DELAY_MS = 20;
 /**
- * A round yields to the event loop after it has spent this long starting and stopping work.
- * Otherwise a long round would prevent the lease from being renewed.
+ * A round of rebalancing yields to the event loop after it has spent this long starting and
+ * stopping work. Otherwise a long round would prevent the lease from being renewed.
  */
 const SLICE_MS = 10;
 /**
@@ -125,8 +125,8 @@ export class Assignment implements AsyncDisposable {
   }
 
   /**
-   * Replaces this replica's list of items. An item keeps being assigned as long as at least one
-   * replica has the item on its list.
+   * Replaces this replica's list of items. An item stays part of the assignment while it is on any
+   * replica's list.
    */
   update(items: Iterable<string>): void {
     this.#runner.items = checkedItems(items);
@@ -161,8 +161,8 @@ function checkedItems(items: Iterable<string>): Item[] {
 }
 
 /**
- * Holds the state of an assignment that must survive when the replica loses its lease and obtains a
- * new one.
+ * Holds an assignment's long-lived state, which is kept when the replica loses its lease and
+ * obtains a new one.
  */
 class AssignRunner extends Participant {
   /**
@@ -202,8 +202,8 @@ class AssignRunner extends Participant {
 }
 
 /**
- * An item whose key this replica has created. The replica loses the item when its lease or that key
- * is gone.
+ * An item that this replica acquired by creating the item's key. The replica loses the item when
+ * the key is deleted or the replica's lease ends.
  */
 class OwnedItem extends WorkControl {
   /** True once `stop` has fired and the work has ended or was abandoned. */
@@ -254,7 +254,7 @@ class ItemOwner {
     return this.lease.signal.aborted ? [] : this.#activeItems();
   }
 
-  /** The items whose signal has not fired. */
+  /** Returns the items that this replica owns, except those whose `stop` signal has fired. */
   #activeItems(): string[] {
     return [...this.#owned.values()].filter(({ stop }) => !stop.aborted).map(({ item }) => item);
   }
@@ -306,7 +306,7 @@ class ItemOwner {
     this.wake();
   }
 
-  /** Closes the lease when all work has ended. */
+  /** Stops the work on all items, waits for it to end, and closes the lease. */
   async #stopAndClose(): Promise<void> {
     for (const owned of this.#owned.values()) owned.abort(this.runner.closed.reason);
     this.wake();
@@ -338,8 +338,8 @@ class ItemOwner {
   }
 
   /**
-   * Runs a round of rebalancing after each change, so that this replica comes to own its share of
-   * the items. This method never returns normally: it runs until it throws.
+   * Runs a round of rebalancing after each change, so that this replica eventually owns its share
+   * of the items. This method never returns normally: it runs until it throws.
    */
   async #balance(operation: Operation): Promise<void> {
     const { context, signal } = operation;
@@ -364,11 +364,12 @@ class ItemOwner {
   async #round(): Promise<Operations> {
     const { id, leaseId: lease } = this.lease;
     const key = this.#replicaPrefix + id;
-    // Shares are computed from the published lists, so that all replicas get the same result.
+    // Each replica's share of the items is computed from the item lists that the replicas have
+    // published, so that all replicas get the same result.
     const published = this.#keys.get(key);
     const writes = published === encodeList(this.#listed) ? await this.#moveItems() : [];
-    // A replica that is closing publishes an empty list. The other replicas can then take over each
-    // item as soon as this replica has released it.
+    // If this replica is closing, it publishes an empty list. The other replicas can then take over
+    // each item as soon as this replica has released it.
     this.#listed = this.runner.closed.aborted ? [] : this.runner.items;
     const list = encodeList(this.#listed);
     return published === list ? writes : [opPut(key, list, { lease }), ...writes];
@@ -472,7 +473,8 @@ class ItemOwner {
     const { item, key, token, stop, lost } = owned;
     if (earlier) await earlier;
     const assigned = createClaim(lease, owned, { key, token, item });
-    // Since the round began, the assignment may have been closed or the lease may have been lost.
+    // The assignment may have been closed, or the lease lost, while this replica was acquiring the
+    // item or waiting for `earlier`.
     for (const end of [closed, lease.signal]) if (end.aborted) owned.abort(end.reason);
     const attempt = () =>
       supervise(context, { assignment: name, item }, owned, () => work(assigned));

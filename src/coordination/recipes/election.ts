@@ -36,8 +36,8 @@ export async function lead(
   options: LeadOptions = {},
 ): Promise<void> {
   checkCall('lead', { name, work }, options, LEAD);
-  // Throw if the coordinator is already closed. If `lead` resolved instead, an application that
-  // calls `lead` in a loop would starve the event loop.
+  // Throw if the coordinator is already closed. Otherwise `lead` would resolve immediately, and an
+  // application that calls `lead` in a loop would starve the event loop.
   context.signal.throwIfAborted();
   const { value = '', signal } = options;
   const isCancelled = (): boolean => context.signal.aborted || signal?.aborted === true;

@@ -16,8 +16,8 @@ export async function findHolder(operation: Operation, name: string): Promise<Ho
     for (const folder of [ITEM_KEYS, RUN_KEYS]) {
       const key = name.slice(0, index) + folder + name.slice(index + 1);
       const kv = await readIfPermitted(operation, key);
-      // For an item or a run, the label is stored in the owner's key itself, not in a separate key.
-      // So pass the same key for both arguments.
+      // An assigned item or a job run stores the holder's label (host, pid and time) in its own
+      // key. There is no separate label key, so pass `kv` as the label too.
       if (kv !== undefined && kv.lease !== 0n) return toHolder(kv, kv);
     }
   }

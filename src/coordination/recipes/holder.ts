@@ -10,11 +10,12 @@ import type { Holder } from '../types.js';
 import type { Operations } from '../values.js';
 
 /*
- * A label says which process holds a lock, a leadership or a claim of `once`, and since when. The
- * label is stored in a separate key, `<name>@<lease id>`, because the key of an election or of
- * `once` already has a value that other clients read. The label's key is deliberately outside the
- * prefix `<name>/`, because etcd's clients treat every key with that prefix as a candidate. The
- * label's key is attached to the holder's lease, and is deleted with that lease.
+ * A label records which process holds a lock, leads an election or runs the work of `once`, and
+ * since when. Elections and `once` already use the values of their keys for data that other clients
+ * read, so the label is stored in a separate key, `<name>@<lease id>`. The label's key is
+ * deliberately outside the prefix `<name>/`, because etcd's clients treat every key with that
+ * prefix as a candidate. The label's key is attached to the holder's lease, and is deleted with
+ * that lease.
  */
 
 /**
@@ -38,7 +39,7 @@ export function putLabel(context: Context, name: string, lease: bigint): Operati
 }
 
 /**
- * Passes the operations that write the label to `send`, which includes them in a transaction. If
+ * Calls `send` with the operations that write the label. `send` includes them in a transaction. If
  * permission is denied, this function calls `send` again without these operations, because the user
  * may be permitted to write the recipe's own keys but not the label's key.
  */

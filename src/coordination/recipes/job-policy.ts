@@ -20,13 +20,13 @@ const DEFAULT_BACKOFF_MS = 10_000;
 const DEFAULT_RUN_TIMEOUT_MS = 60 * 60_000;
 const DEFAULT_CATCH_UP_WINDOW_MS = 48 * 60 * 60_000;
 /**
- * The minimum of `catchUpWindowMs`. With a shorter window, ticks could be skipped while the cluster
- * elects a leader.
+ * The smallest allowed value of `catchUpWindowMs`. With a shorter window, ticks could be skipped
+ * while the cluster elects a leader.
  */
 const MIN_CATCH_UP_WINDOW_MS = 10_000;
 /**
- * The maximum of `concurrency`. It is limited because each replica reads the keys of all running
- * ticks after each change.
+ * The largest allowed value of `concurrency`. There is a limit because each replica reads the keys
+ * of all running ticks after each change.
  */
 const MAX_CONCURRENCY = 100;
 /**
@@ -144,8 +144,8 @@ export type Step = {
   | { readonly kind: 'begin'; readonly tick: number }
   /**
    * Records `ticks` as failed, so that they are not attempted again. `what` is the phrase that
-   * names these ticks in the error message. If the step has no `tick`, it also removes the records
-   * of all ticks that have begun. `restoreStep` returns such a step.
+   * names these ticks in the error message. After a restore, the step's `tick` property is
+   * undefined, and the step also removes the records of all ticks that have begun.
    */
   | {
       readonly kind: 'giveUp';
@@ -224,8 +224,8 @@ export function readingsByHost({ clocks }: JobState): Stored<Reading>[][] {
 }
 
 /**
- * Returns the time that the clocks of a majority of hosts have reached, or undefined if too few
- * hosts have published a reading since the last restore.
+ * Returns the latest time that has been reached on a majority of hosts, according to their clock
+ * readings. Returns undefined if too few hosts have published a reading since the last restore.
  */
 export function agreedTime(state: JobState, now: number): number | undefined {
   const timeSinceRestore = (reading: Stored<Reading>): number =>
@@ -246,14 +246,14 @@ function reachedByMost(times: readonly number[]): number {
 export function clockDueAt(schedule: Schedule, state: JobState, self: string, now: number): number {
   const own = state.clocks.get(self);
   if (own === undefined || own.time > now || predatesRestore(own, state, now)) return now;
-  // A new job has no cursor yet. The job's start time is taken from the first clock readings, so do
-  // not replace these readings until the cursor exists.
+  // A new job has no cursor yet. Its initial cursor is computed from the first clock readings, so
+  // do not replace these readings until the cursor exists.
   if (state.cursor === undefined) return Infinity;
   const waiting = nextTick(schedule, state.cursor);
   const tick = waiting > own.time ? waiting : tickAfter(schedule, own.time);
   // Call the schedule once more, only to validate it. This call throws if the schedule computes
-  // ticks from the current time instead of from its argument. Without this check, the ticks of such
-  // a schedule would never become due.
+  // ticks from the current time instead of from its argument. Without this check, such a schedule
+  // would fail silently, because its ticks never become due.
   if (tick < Infinity) tickAfter(schedule, tick);
   return Math.min(tick, own.time + CHECKPOINT_MS);
 }

@@ -54,8 +54,8 @@ import {
 const ALONE_MS = 3_000;
 const MAX_BACKOFF_MS = 10 * 60_000;
 /**
- * The replica on which an attempt failed waits this much longer than the others before it retries,
- * because the replica itself may have caused the failure.
+ * After a failed attempt, the replica that ran it adds this delay to its backoff. That lets another
+ * replica retry first, in case the failure is specific to one replica.
  */
 const SAME_REPLICA_BACKOFF_MS = 500;
 /** The wall clock can jump, so a replica reads it at least this often. */
@@ -92,8 +92,8 @@ export interface JobRun extends Claim {
 export class JobRunner extends Participant {
   readonly keys: JobKeys;
   /**
-   * This replica's attempts whose results are not recorded yet, including those that began under
-   * earlier leases.
+   * The attempts on this replica that have no recorded result yet, including attempts that began
+   * under earlier leases.
    */
   readonly #attempts = new Set<Attempt>();
   /**
@@ -102,8 +102,8 @@ export class JobRunner extends Participant {
    */
   #backoffEnds = new Map<number, number>();
   /**
-   * The cursor as it was last read. If a later read finds the cursor at an earlier time, the
-   * cluster has been restored from a backup.
+   * The cursor as it was last read. If the cursor moves backward between two reads, the cluster has
+   * been restored from a backup.
    */
   #lastCursor: JobState['cursor'];
   #quietUntil = -Infinity;
@@ -160,9 +160,9 @@ export class JobRunner extends Participant {
       try {
         for (;;) await this.#round(operation, lease);
       } catch (thrown) {
-        // If the schedule is faulty, withdraw the clock reading. If the cluster refuses requests,
-        // keep the reading, because all hosts get the same error. If every host withdrew its
-        // reading, the first to recover would see no other readings and would trust its own clock.
+        // Withdraw the clock reading only if the schedule is faulty. Other errors, such as refused
+        // requests, can affect all hosts at once. If every host then withdrew its reading, the
+        // first host to recover would see no other readings and would trust its own clock.
         if (hasCode(thrown, 'COORDINATION_BAD_ARGUMENT')) await withdrawClock(operation);
         throw thrown;
       }
@@ -176,8 +176,8 @@ export class JobRunner extends Participant {
       this.untilEnded().then(() => context.clock.sleep(lease.ttlMs, lease.signal)),
     ]);
     // If the lease was lost, revoke it only after the work has ended, so that other replicas do not
-    // start the same tick too early. Do that in the background, so that this replica can continue
-    // with a new lease.
+    // start the same tick too early. Wait for the work in the background, so that this replica can
+    // continue with a new lease.
     if (lease.signal.aborted) void this.untilEnded().then(() => lease.close());
     else await lease.close();
   }
@@ -217,9 +217,9 @@ export class JobRunner extends Participant {
     else this.#aloneUntil ??= clock.now() + ALONE_MS;
     const waitsUntil = this.#aloneUntil ?? -Infinity;
     const decidedAt = clock.now();
-    // If there are no other hosts, remember the time at which this replica first noticed the
-    // restore. If there are other hosts, the time that the hosts agree on is used as the time of
-    // the restore.
+    // If the cluster was restored, `#chooseStep` needs an estimate of when that happened. With
+    // several hosts, it uses `agreedTime`. With a single host, it uses the time at which this
+    // replica first noticed the restore, so record that time here.
     const isAloneAfterRestore = this.#aloneUntil !== undefined && this.#isRestored(state, now);
     this.#restoreSeenAt = isAloneAfterRestore ? (this.#restoreSeenAt ?? now) : undefined;
     const time = decidedAt < waitsUntil ? undefined : agreedTime(state, now);
@@ -300,9 +300,9 @@ export class JobRunner extends Participant {
     const step = nextStep(policy, state, time, isBackingOff);
     if (step?.kind !== 'begin') return step;
     // Do not begin the tick if this replica is at its concurrency limit or still has an attempt for
-    // the tick. Check this locally, because an attempt can outlive its run key: work that began
-    // under an earlier lease may still be stopping, or the write of its result may still be in
-    // flight.
+    // the tick. Use `#attempts` instead of the run keys in the cluster, because an attempt can
+    // outlive its run key. For example, after a lease is lost, an attempt may still be stopping its
+    // work or recording its result.
     const attempts = [...this.#attempts];
     const isBusy = attempts.length >= policy.concurrency;
     return isBusy || attempts.some(({ tick }) => tick === step.tick) ? null : step;
@@ -397,8 +397,8 @@ export class JobRunner extends Participant {
   }
 
   /**
-   * Writes a step, unless another replica has changed the cursor or the record of the step's tick
-   * since `state` was read.
+   * Commits `writes` and the step's new cursor, unless another replica has changed the cursor or
+   * the record of the step's tick since `state` was read.
    *
    * Closing the job does not interrupt the write, because the cluster may already have applied it
    * and counted a new attempt. In that case this replica needs the response, so that it can hand

@@ -21,14 +21,14 @@ import { RESERVED, RUN_KEYS } from './own-keys.js';
  * A tick that is done has no key, and neither does a tick that has not begun. So the number of keys
  * does not depend on the frequency or the age of the job, and recording a success needs no space.
  *
- * Invariant: each transaction that begins or gives up a tick compares and writes the cursor, so the
- * replicas make these decisions one after the other.
+ * Invariant: to begin a tick or give up on one, a replica must compare-and-swap the cursor in the
+ * same transaction. These decisions are therefore serialized across replicas.
  */
 
 /**
  * If the revision has grown by more than this amount per millisecond, the cluster must have been
- * restored. A busy cluster reaches only about 25 writes per millisecond, whereas a restore raises
- * the revision by 100 for each millisecond that has passed.
+ * restored. A busy cluster reaches only about 25 writes per millisecond, whereas a restore derives
+ * the new revision from the clock, at 100 revisions per millisecond.
  */
 const MAX_WRITES_PER_MS = 50;
 const CLOCK_TOLERANCE_MS = 2_000;
@@ -54,7 +54,7 @@ export interface Cursor extends Stamp {
   readonly lastTick: number;
 }
 
-/** A tick that has begun, or was given up. */
+/** The stored state of a pending or failed tick. */
 interface TickRecord {
   readonly attempts: number;
   /**
@@ -63,13 +63,13 @@ interface TickRecord {
    */
   readonly handovers?: number | undefined;
   /**
-   * Whether the last attempt ended with a handover. Such an attempt reports no result, but that
-   * does not mean that its replica crashed.
+   * Whether the last attempt ended with a handover. This flag distinguishes a handover from a
+   * crash, because the attempt reports no result in either case.
    */
   readonly isHandedOver?: boolean | undefined;
   /** The lease of the replica that has written the record. */
   readonly writer: string;
-  /** Why the last attempt has failed. Absent if it has not reported a result. */
+  /** Why the last attempt failed. Absent if that attempt has not reported a result. */
   readonly error?: string | undefined;
 }
 
@@ -113,8 +113,8 @@ export async function readState(operation: Operation, keys: JobKeys): Promise<Jo
   const cursor = kvs.find((kv) => kv.key.toString() === keys.cursor);
   const clocks = new Map<string, Stored<Reading>>();
   for (const kv of kvs) {
-    // A restore changes lease IDs. If the lease ID in the name of a key differs from the lease that
-    // the key is attached to, the clock reading does not belong to a live replica and is ignored.
+    // Ignore a clock reading unless its key ends in the ID of the key's lease. A restore changes
+    // lease IDs, so a mismatch means that the reading comes from a backup, not from a live replica.
     const id = formatPaddedId(kv.lease);
     if (kv.key.toString() === keys.clocks + id) clocks.set(id, parse(kv, READING));
   }

@@ -35,7 +35,7 @@ export interface TickStatus {
   readonly attempts: number;
   /** Whether a replica is running the tick now. */
   readonly isRunning: boolean;
-  /** Why its last attempt has failed, or why it was given up. */
+  /** Why the last attempt failed, or why the job gave up on the tick. */
   readonly error?: string | undefined;
 }
 
@@ -102,8 +102,9 @@ export class Job implements AsyncDisposable {
         throw badArgument(`job ${name} has not reached tick ${formatTime(time)} yet`);
       }
       const isKnown = ticks.has(time) || (await readFailed(operation, keys)).has(time);
-      // Skip the check against the schedule if the cluster has a record of this tick. The check can
-      // reject a real tick if the schedule simply adds an interval to its argument.
+      // Accept a recorded tick without checking the schedule. The check expects `time` to be the
+      // first tick after `time - 1`, which is not true of a schedule that simply adds an interval
+      // to its argument.
       if (!isKnown && tickAfter(policy.schedule, time - 1) !== time) {
         throw badArgument(
           `${formatTime(time)} is not on the schedule of job ${name}: ` +

@@ -12,12 +12,12 @@ import { ifCreatedAt, isCreatedAt, type KeySelector, prefixRange } from '../valu
  * and the server's Lock and Election services, which run inside a member.
  */
 
-/** The operations on the key-value store that the queue needs. */
+/** The key-value operations that the queue needs. */
 export interface QueueStore {
   /**
    * Whether the store is known to be up to date, so that a serializable (local) read is enough to
-   * show who owns a lock. A follower, a new leader or a leader that was paused may not be up to
-   * date: it can still have the key of a client whose lease has expired.
+   * show who owns a lock. A store that lags behind can still have the key of a client whose lease
+   * has expired. That can happen on a follower, a new leader, or a leader that was paused.
    */
   readonly isUpToDate: boolean;
   txn(txn: Txn): Promise<TxnResponse>;
@@ -46,7 +46,7 @@ export interface QueueRules {
   readonly prefix: Bytes;
   /** A client waits for the keys that have this prefix and are older than its own key. */
   readonly blockedBy: Bytes;
-  /** The client owns the lock once fewer than this number of older keys remain. */
+  /** The client owns the lock when fewer than `permits` older keys remain. */
   readonly permits: number;
 }
 
@@ -70,7 +70,7 @@ export interface QueuedKey {
   readonly previous?: KeyValue | undefined;
 }
 
-/** The position of a key at `revision`. */
+/** A key's position in the queue, as of `revision`. */
 export interface QueuePosition extends QueuedKey {
   readonly isOwner: boolean;
   readonly revision: number;
@@ -99,8 +99,8 @@ export async function enqueue(
   also: Txn['success'] = [],
 ): Promise<QueuePosition> {
   const key = keyIn(rule, lease);
-  // If the lock has one permit and every older key blocks the new one, only the key just before the
-  // new one matters. Read that key here, so that `waitForOwnership` needs one request less.
+  // If the lock has one permit and every older key is a blocker, only the new key's predecessor
+  // matters. Read the predecessor here, to save a request in `waitForOwnership`.
   const readsPrevious = rule.permits === 1 && !store.blockers;
   const oldest = readKeys(rule, { sortOrder: 'ASCEND', limit: rule.permits });
   // The two newest keys are the key just created and its predecessor. Read them before the
@@ -123,8 +123,8 @@ export async function enqueue(
 
 /**
  * Waits until the key owns the lock. Returns a revision at which the key was the owner, or null if
- * the key was deleted meanwhile. If the lock has only one permit, this function watches only the
- * previous key in the queue.
+ * the key was deleted meanwhile. For a lock with a single permit, this function watches only the
+ * key's predecessor in the queue.
  */
 export async function waitForOwnership(
   store: QueueStore,

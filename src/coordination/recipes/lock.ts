@@ -71,9 +71,9 @@ interface Wanted {
   /** The key of the client is `<queue>/<lease id>`. */
   readonly queue: string;
   readonly value: Bytes;
-  /** The client waits for the keys that match this description and are older than its own key. */
+  /** The keys that can block the client. It waits only for keys that are older than its own. */
   readonly blockers: OwnKeys;
-  /** The client owns the lock once fewer than this number of older keys remain. */
+  /** The client owns the lock when fewer than `permits` older keys remain. */
   readonly permits: number;
   /** If this signal fires after the lock has been acquired, `Lock.signal` fires too. */
   readonly stop?: AbortSignal | undefined;
@@ -92,13 +92,14 @@ export class Lock implements AsyncDisposable {
   /** The name under which the lock was acquired. */
   readonly name: string;
   /**
-   * The key that represents this owner. It is relative to the namespace in which the lock was
-   * acquired.
+   * The key that this client created to acquire the lock. The key is relative to the namespace in
+   * which the lock was acquired.
    */
   readonly key: string;
   /**
    * The fencing token. It is greater than the token of every earlier owner. A resource that the
-   * lock protects must reject writes whose token is smaller than the largest one that it has seen.
+   * lock protects must remember the largest token that it has seen, and reject writes with a
+   * smaller token.
    */
   readonly token: number;
   /** The lease of `key`. Other keys with this lease are deleted when the lock ends. */
@@ -106,9 +107,9 @@ export class Lock implements AsyncDisposable {
   readonly #stop = new AbortController();
 
   /**
-   * @param position the owner's key, and a revision at which the key was read after the lease was
-   *   granted
-   * @param askedAt when the client began to wait for the lock
+   * @param position this client's key, and a revision at which the key was read. The read must have
+   *   happened after the lease was granted
+   * @param askedAt the clock reading (ms) at which the client began to wait for the lock
    * @internal
    */
   constructor(
@@ -159,8 +160,8 @@ export class Lock implements AsyncDisposable {
   }
 
   /**
-   * See {@link Lease.throwIfLost}. Unlike `signal`, this method does not react to the start of the
-   * coordinator's `close()`: during the grace period, the lock is still held.
+   * See {@link Lease.throwIfLost}. When the coordinator begins to close, `signal` fires, but this
+   * method does not throw yet, because the lock is still held during the grace period.
    */
   throwIfLost(): void {
     this.lease.throwIfLost();
@@ -351,10 +352,11 @@ export async function acquire(
       return new Lock(context, wanted, lease, position, wait.startedAt);
     } catch (thrown) {
       const leaving = lease.close();
-      // Wait for the revocation, because the caller's next attempt must not find this key.
+      // After a timeout, wait until the lease is revoked and its key is deleted. Otherwise the
+      // caller's next attempt could queue behind that key.
       if (hasCode(thrown, 'COORDINATION_LOCK_TIMEOUT')) await leaving;
-      // Start again only if this lock's own lease was lost. The error code alone does not show
-      // that, because the caller's signal can fire with COORDINATION_LEASE_LOST for another lease.
+      // Start again only if this lock's own lease was lost. Checking the error code is not enough,
+      // because the caller's signal can fire with COORDINATION_LEASE_LOST for another lease.
       const isCancelled = options.signal?.aborted === true || context.signal.aborted;
       const isLost =
         hasCode(thrown, 'COORDINATION_LEASE_LOST') || hasReason(thrown, 'LEASE_NOT_FOUND');
@@ -387,8 +389,9 @@ async function waitInQueue(
     signal,
   );
   if (revision === null) throw leaseLost(`key ${key.toString()} was deleted`);
-  // Update the time in the owner's label (see holder.ts), which still shows when the wait began.
-  // The owner does not wait for this write, and does not depend on it.
+  // This client now owns the lock, but its label (see holder.ts) still has the time at which the
+  // wait began. Write the current time to the label. Do not await the write, because ownership does
+  // not depend on it.
   const relabel = ifCreatedAt(key, createRevision, ...putLabel(context, queue, leaseId));
   context.client.txn(relabel, { signal }).catch(() => undefined);
   return { ...position, revision };

@@ -135,7 +135,8 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
   /**
    * True if the map may lack a write that was acknowledged more than `staleAfterMs` ago. This
    * happens if the client is cut off from the majority or the watch lags behind. A stale map keeps
-   * its content, and catches up by itself. Also true after {@link LiveMap.signal} has fired.
+   * its content, and catches up by itself. The value is also true after {@link LiveMap.signal} has
+   * fired.
    */
   get isStale(): boolean {
     return this.signal.aborted || this.#freshMs <= 0;
@@ -146,7 +147,7 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
     return this.#confirmedAt + this.#staleAfterMs - this.#context.clock.now();
   }
 
-  /** The revision of the map. */
+  /** The cluster revision that the map's content reflects. */
   get revision(): number {
     return this.#revision;
   }
@@ -177,7 +178,7 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
     return this.#content.entries.get(key)?.value;
   }
 
-  /** The value of a key with its revisions. */
+  /** Returns the entry of a key, which includes its value and its revisions. */
   entry(key: string): Entry<T> | undefined {
     return this.#content.entries.get(key);
   }
@@ -278,8 +279,8 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
   }
 
   /**
-   * Checks periodically whether the map is up to date. The watch alone cannot show that, because it
-   * is silent both when nothing changes and when the connection is lost.
+   * Checks periodically whether the map is up to date. The watch alone is not enough, because it is
+   * silent both when nothing changes and when the connection is lost.
    */
   async #checkRepeatedly(key: Key, onStale: (isStale: boolean) => void): Promise<void> {
     const { clock } = this.#context;

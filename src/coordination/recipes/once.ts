@@ -23,22 +23,22 @@ import { type Claim, createClaim, supervise } from './work.js';
  *                                        └── work throws, or the lease expires ──▶ absent
  *
  * While its value is `running`, the key is called the claim, and is attached to the lease of the
- * client that runs the work. Once its value is `done`, the key is called the record. Records that
- * the same coordinator writes share a lease, which is renewed for each new record. A lease is given
- * to new records only for a limited time, called its sharing period.
+ * client that runs the work. Once its value is `done`, the key is called the record. A coordinator
+ * attaches its records to a shared lease, and renews that lease for each new record. After a
+ * limited time, called the sharing period, the coordinator switches to a new lease.
  */
 
 const RUNNING = 'running';
 /**
  * The default of `keepMs`. It is long enough that a key named after a date is kept until that day
- * has ended in all time zones.
+ * has ended in almost all time zones.
  */
 const DEFAULT_KEEP_MS = 48 * 60 * 60 * 1_000;
 /** The maximum lease TTL in etcd. */
 const MAX_KEEP_MS = 9e12;
 /**
- * Records share a lease if their creation times and their `keepMs` differ by less than this
- * fraction of `keepMs`.
+ * A lease's sharing period, as a fraction of its TTL. The same fraction limits how far the TTL of a
+ * shared lease may exceed a record's `keepMs`.
  */
 const SHARING_FRACTION = 0.05;
 /**
@@ -61,13 +61,13 @@ export interface OnceOptions extends Call {
    */
   readonly keepMs?: number | undefined;
   /**
-   * If the client that runs the work dies, other clients wait this many milliseconds before one of
-   * them takes over. This does not limit how long the work itself may take. Default: 10,000.
+   * If a client dies while running the work, other clients wait this many milliseconds before one
+   * of them takes over. This does not limit how long the work itself may take. Default: 10,000.
    */
   readonly ttlMs?: number | undefined;
   /**
-   * If another client is running the work, this call waits at most this many milliseconds for it,
-   * and then fails with `COORDINATION_TIMEOUT`. Default: no limit.
+   * If another client is running the work, this call waits at most this many milliseconds for the
+   * work to finish, and then fails with `COORDINATION_TIMEOUT`. Default: no limit.
    */
   readonly waitMs?: number | undefined;
 }
@@ -78,7 +78,7 @@ const KEEP = rule(
 );
 const ONCE: Rules<OnceOptions> = { keepMs: KEEP, ttlMs: is.positive, ...WAIT };
 
-/** The result of {@link Coordinator.once}. In both cases the work is done. */
+/** The result of {@link Coordinator.once}. The work is done, whichever call ran it. */
 export type OnceResult<R> =
   | {
       /** This call has run the work. */
@@ -115,11 +115,13 @@ export async function once<R>(
     const subject = { once: context.prefix + key };
     const value = await supervise(context, subject, signals, () => work(claim));
     // Stop forwarding the lock's signal, so that releasing the lock does not abort work that has
-    // succeeded. If the work throws, this line is skipped, and the release does fire the signal.
+    // succeeded. If the work throws, this line is skipped, so releasing the lock aborts any tasks
+    // that the work left running.
     removeListener();
     const loss: unknown = lock.lease.signal.reason;
-    // Record success even if the claim was lost. Work that blocks the event loop for too long
-    // always loses its lease, and would otherwise be repeated by one client after another.
+    // Record success even if the claim was lost. If the work blocks the event loop for too long,
+    // every client that runs it loses its lease. Ignoring such a success would make one client
+    // after another repeat the work.
     const wasClaimed = await recordAsDone(context, claimed, options);
     if (loss !== undefined || !wasClaimed) throw mayRunTwice(key, 'its claim was lost', loss);
     return { ran: true, value };
@@ -250,9 +252,9 @@ async function renewOrGrant(operation: Operation, { id, ttlSeconds }: RecordLeas
 }
 
 /**
- * While the work runs, keeps a lease ready for the record that will mark it as done. When the
- * sharing period of that lease ends, this function switches to the current shared lease. Renewing
- * the old lease would keep the records that are already attached to it for too long.
+ * Keeps a lease ready while the work runs, so that the `done` record can be attached to it. When
+ * the sharing period of that lease ends, this function switches to the current shared lease.
+ * Renewing the old lease instead would make its existing records expire too late.
  */
 async function keepRecordLease(context: Context, claimed: Claimed, keepMs: number): Promise<void> {
   const { clock } = context;

@@ -33,7 +33,7 @@ const CONCURRENT_READS = 32;
 /**
  * The keys of a read-write lock named `x` have the same form as the keys of plain locks named
  * `x/read` and `x/write`. To tell them apart, each kind of lock stores one of these two values in
- * its keys. The recipe of etcd's Go client and raftkv 0.2.0 write neither value, so their keys are
+ * its keys. Keys written by etcd's Go client or by raftkv 0.2.0 have neither value, so they are
  * treated as belonging to both kinds of lock.
  */
 export const READ_WRITE_LOCK_VALUE = '@raftkv/read-write-lock';
@@ -64,8 +64,9 @@ function keySuffix({ prefix }: OwnKeys, { key }: KeyValue): string {
 }
 
 /**
- * Whether the key has the form of the recipe's keys. This check misses the key of an election
- * leader that has changed its lease (see `ownAmong`), but it is sufficient for a newly created key.
+ * Whether the key has the form of the recipe's keys. The result is reliable for a newly created
+ * key. If an election leader has since attached its key to another lease, this function wrongly
+ * returns false. `ownAmong` handles that case.
  */
 export function isOwn(keys: OwnKeys, kv: KeyValue): boolean {
   return keys.matches(keySuffix(keys, kv), kv);
@@ -138,9 +139,10 @@ export function candidateKeys(name: string): OwnKeys {
 }
 
 /**
- * Reads the recipe's oldest keys, up to `limit` of them. The result may omit some keys, but it
- * contains at least one if the recipe has any. This normally takes one request. If that request
- * finds only unrelated keys, the function scans the whole prefix.
+ * Reads the recipe's oldest keys, up to `limit` of them. This normally takes one request, in which
+ * unrelated keys with the same prefix also count toward `limit`. If that request finds only
+ * unrelated keys, the function scans the whole prefix. The result is therefore empty only if the
+ * recipe has no keys.
  */
 export async function readOldest(
   client: Client,

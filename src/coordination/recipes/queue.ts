@@ -47,8 +47,8 @@ export class Queue<out T, in Input = T> {
     const { random } = this.context;
     const id = (BigInt(random.below(2 ** 32)) << 32n) | BigInt(random.below(2 ** 32));
     const key = `${this.name}/${formatPaddedId(id)}`;
-    // Do not retry if the outcome is unknown, because the item may already have been taken and
-    // would be delivered twice.
+    // Do not retry if the outcome is unknown, because a consumer may already have taken the item. A
+    // retry would then add the item again.
     await this.store.put(key, item, call);
   }
 

@@ -11,8 +11,8 @@ import { type Encoder, encodeValue, isModifiedAt, keyText } from '../values.js';
 import { untilEvent } from './watch.js';
 
 /**
- * If the lease is gone, `update` must wait until the key has been registered again with a new
- * lease. This is the delay between its attempts.
+ * The delay between retries of `update` after the lease is lost. The update can succeed only when
+ * the key has been registered again with a new lease.
  */
 const RETRY_DELAY_MS = 100;
 
@@ -114,7 +114,10 @@ export class Registration<in T = string> implements AsyncDisposable {
     return this.#over.signal;
   }
 
-  /** Writes a new value. Rejects with COORDINATION_CONFLICT if another client has put the key. */
+  /**
+   * Writes a new value. Rejects with COORDINATION_CONFLICT if another client has overwritten the
+   * key.
+   */
   async update(value: T, call: Call = {}): Promise<void> {
     checkCall('update', {}, call);
     const before = this.#bytes;
@@ -122,7 +125,7 @@ export class Registration<in T = string> implements AsyncDisposable {
     // again later. If the update fails, `#bytes` is reset to the old value only if the cluster has
     // definitely rejected the write.
     this.#bytes = encodeValue(this.key, value, this.#codec);
-    // If the lease is lost, `#keepRegistered` registers the key again with a new one.
+    // If the lease is lost, `#keepRegistered` registers the key again with a new lease.
     const put = (operation: Operation) =>
       operation.retryOn('LEASE_NOT_FOUND', RETRY_DELAY_MS, () => this.#putIfOwn(operation));
     try {
@@ -135,7 +138,7 @@ export class Registration<in T = string> implements AsyncDisposable {
     }
   }
 
-  /** Deletes the key, unless another client has put it. Takes at most two seconds. */
+  /** Deletes the key, unless another client has overwritten it. Takes at most two seconds. */
   async close(): Promise<void> {
     this.#over.abort(closed(`registration ${this.key}`));
     await this.#finished;

@@ -9,10 +9,10 @@ import { groupBy } from '../../lib/group-by.js';
  * Each replica publishes a list of items, and the lists can differ, for example during a deploy.
  * Items that are listed by the same set of replicas form a group, and each group is divided evenly
  * among these replicas. The replicas have a fixed order, and if the division leaves a remainder,
- * the first replicas get one extra item each. So no replica's share grows when another replica
- * joins, and none shrinks when another replica leaves. An item moves only to a replica that joins,
- * or away from a replica that leaves. Each assignment orders its replicas differently, so that the
- * extra items do not always go to the same replicas.
+ * the first replicas get one extra item each. Because the order is fixed, a replica's share never
+ * grows when another replica joins, and never shrinks when another replica leaves. An item moves
+ * only to a replica that joins, or away from a replica that leaves. Each assignment orders its
+ * replicas differently, so that the extra items do not always go to the same replicas.
  */
 
 const CHECKSUM_BYTES = 4;
@@ -24,10 +24,10 @@ export interface Item {
   readonly checksum: number;
 }
 
-/** The list of a live replica. */
+/** The list of items that a live replica has published. */
 export interface ItemList {
   readonly lease: string;
-  /** The checksums of the items that it lists. */
+  /** The checksums of the listed items. */
   readonly checksums: ReadonlySet<number>;
 }
 

@@ -58,7 +58,7 @@ export interface PutEvent<T> {
   readonly revision: number;
   /** The new entry. */
   readonly entry: Entry<T>;
-  /** The entry before the write. Set only with the option `withPrevious`. */
+  /** The entry before the write. It is included only if the option `withPrevious` is set. */
   readonly previous?: Entry<T>;
 }
 
@@ -70,7 +70,7 @@ export interface DeleteEvent<T> {
   readonly key: string;
   /** The revision of the deletion. */
   readonly revision: number;
-  /** The deleted entry. A watch sets it only with the option `withPrevious`. */
+  /** The deleted entry. A watch includes it only if the option `withPrevious` is set. */
   readonly previous?: Entry<T>;
 }
 
@@ -257,8 +257,8 @@ export class Wait {
 
   /**
    * Runs `work`, a function that sends requests to the cluster. The timeout for these requests is
-   * `timeoutMs` or the remainder of `waitMs`, whichever is longer. As a result, a caller that is
-   * willing to wait for other clients also waits while the cluster has no quorum.
+   * `timeoutMs` or the remainder of `waitMs`, whichever is longer. A long `waitMs` therefore also
+   * lets the call outlast a loss of quorum.
    */
   request<T>(work: Task<T>, ...signals: AbortSignal[]): Promise<T> {
     const { signal, timeoutMs = this.context.defaultTimeoutMs } = this.options;
@@ -288,5 +288,5 @@ export class Wait {
   }
 }
 
-/** The value that a read has found or, if it found nothing, the revision at which it read. */
+/** Either the value that was found, or the revision at which nothing was found. */
 type ReadResult<T> = { readonly found: T } | { readonly nothingAt: number };

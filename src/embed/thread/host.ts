@@ -47,8 +47,7 @@ interface HostParts extends MemberPlan {
  * Runs the member of a data directory until `signal` fires. Resolves at once if another thread or
  * process already runs that member. All locks and ports are released before the promise settles.
  *
- * @throws the error that occurred if the member could not start, failed while running, or could not
- *   stop
+ * @throws if the member could not start, failed while running, or could not stop
  */
 export async function hostMember(parts: HostParts): Promise<void> {
   const { options, isTemporary, logger, signal } = parts;
@@ -81,7 +80,7 @@ export async function hostMember(parts: HostParts): Promise<void> {
 /**
  * Takes the lock that decides which thread runs the member. The lock on the data directory cannot
  * serve this purpose, because a member takes that lock only after it has tried to listen on its
- * ports.
+ * ports. Two threads would then compete for the same ports.
  * @returns a function that releases the lock. Returns null instead if another thread holds the lock
  *   and is listening on the member's socket, or if `signal` fires during the wait
  */
@@ -99,7 +98,7 @@ async function lockUnlessServed(dataDir: string, signal: AbortSignal) {
       if (!(thrown instanceof DirectoryLockedError || wasRemoved)) throw thrown;
     }
     if (await hasEmbeddedMember(dataDir)) break;
-    // A thread that holds the lock normally starts listening almost at once.
+    // The holder of the lock normally starts listening almost at once, so a long wait is an error.
     if (performance.now() > deadline) {
       throw new DirectoryLockedError(
         dataDir,
@@ -155,8 +154,9 @@ async function runMember(
     });
     throw failure;
   }
-  // Hand over the member's leadership and vote before draining the nodes. The handover can take
-  // seconds, and the member should still serve the nodes of other processes during that time.
+  // `handOver` may transfer the leadership and have another replica replace this member as a voter.
+  // That can take seconds, so drain the nodes only afterwards. Until then, the nodes of other
+  // processes can still use the member.
   await server.member.selfManagement.handOver(await nodes.hasSuccessor());
   await nodes.drain();
   await server.stop();
@@ -176,9 +176,9 @@ async function removeFiles(config: ServerConfig, logger: Logger): Promise<void> 
 
 /**
  * Warns if the replica starts without data although other temporary data directories exist. One of
- * them may hold the replica's data, because the path of a temporary directory can change. It
- * changes with the replica's name and peer URLs, and when another user has taken the default name
- * of the parent folder.
+ * them may hold the replica's data, because the path of a temporary directory can change. The path
+ * depends on the replica's name, on its peer URLs, and on which parent folder is available (see
+ * `temporaryDirectories`).
  */
 async function warnOfUnusedFiles({ dataDir }: ServerConfig, logger: Logger): Promise<void> {
   if (await hasData(dataDir).catch(() => true)) return;
@@ -196,8 +196,9 @@ async function warnOfUnusedFiles({ dataDir }: ServerConfig, logger: Logger): Pro
 }
 
 /**
- * Warns if a member that started with files from an earlier run finds no leader. The application
- * did not choose the directory, so the operator may not know that the files exist.
+ * Warns if a member that started with files from an earlier run finds no leader. This function is
+ * called only for a temporary data directory, where the operator may not expect files to survive a
+ * restart.
  */
 async function explainOldFiles(
   server: Server,

@@ -61,8 +61,8 @@ interface SessionParts {
  * network connection does, and its memory is charged to the same budget.
  *
  * If a node stops reading, the output that is queued for it is not charged. That output is bounded
- * for three reasons: the node's streams and reads are paused, each unsent state replaces the
- * previous one, and a node that does not read starts no new calls.
+ * for three reasons: the node's streams and reads are paused, only the latest unsent `state` frame
+ * is kept, and a node that does not read starts no new calls.
  */
 export class NodeSession {
   /** The phase becomes `closing` or `drained` when the node sends the frame of that name. */
@@ -215,10 +215,9 @@ export class NodeSession {
       },
       hasRoom: (bytes) => {
         if (call.budget.hasRoom(bytes)) return true;
-        // If the node already has too much unread output, wait until it has caught up and the
-        // budget has room. If the node is keeping up now, wait for the budget alone, even if the
-        // node falls behind during the wait. A slow node could otherwise block the clients that are
-        // behind this stream in the budget's queue.
+        // Wait for room in the memory budget. If the node is already behind in reading its
+        // responses, also wait for it to catch up. `needsNode` is computed only once, so that a
+        // node that falls behind later cannot block the other clients in the budget's queue.
         const needsNode = memory.isSlow(this.frames.queuedBytes);
         const isOver = (): boolean =>
           call.budget.isCancelled || (needsNode ? call.budget : memory).hasRoom(bytes);

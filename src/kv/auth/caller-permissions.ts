@@ -53,8 +53,8 @@ export class CallerPermissions {
   }
 
   /**
-   * When a lease ends, its keys are deleted. A caller that attaches a key to a lease must therefore
-   * be allowed to write all keys of that lease.
+   * Requires write permission for the key. As in etcd, a put that attaches the key to a lease also
+   * requires write permission for all keys of that lease.
    */
   checkPut({ key, lease, prevKv }: PutRequest): void {
     this.checkWrite({ key, rangeEnd: '' });
@@ -104,7 +104,7 @@ export class CallerPermissions {
   }
 
   /**
-   * @param leases collects the leases that the puts refer to. This method does not check these
+   * @param leases collects the leases named in the put operations. This method does not check these
    *   leases; `checkTxn` checks them afterwards.
    */
   #checkKeys({ compare, success, failure }: TxnRequest, leases: SeededSet<bigint>): void {

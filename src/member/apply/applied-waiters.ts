@@ -14,7 +14,7 @@ interface Waiter {
 }
 
 /**
- * Reads that wait until the state machine has applied their read index.
+ * Holds each waiting read until the state machine has applied the entry at the read index.
  *
  * Invariant: each waiter is resumed exactly once, even if it is added after the member stopped.
  */

@@ -330,8 +330,8 @@ export class Applier implements StateMachine {
       this.keySpace.kv = installed;
       this.keySpace.damage = null;
       this.watches.onInstalled(installed);
-      // Revoke all tokens, because the entries that this member has skipped may have revoked any of
-      // them.
+      // Revoke all tokens, because a snapshot replaces log entries that this member never applies,
+      // and those entries may have revoked any token.
       installed.auth.listener?.onTokensRevoked(null);
       installed.auth.listener?.onChanged();
     } finally {

@@ -11,8 +11,8 @@ const FLUSH_POLL_MS = 100;
  */
 export const FLUSH_INTERVAL_MS = 500;
 /**
- * The size of the unflushed changes that triggers a flush. It is small, because records that stay
- * in memory for long become garbage that only a full garbage collection frees.
+ * A flush starts when the unflushed changes reach this size. The size is small, because long-lived
+ * records move to V8's old generation, where only a full garbage collection can free them.
  */
 const FLUSH_BYTES = 512 * 1024;
 /**

@@ -18,7 +18,7 @@ const BUSY_POLL_MS = 10;
 
 /**
  * Runs on the leader of a self-managed cluster. It observes the members, promotes and demotes them
- * so that the voters are those that `wantedVoters` returns, and removes learners that are gone.
+ * to match the result of `wantedVoters`, and removes learners that are gone.
  *
  * Invariant: the autopilot decides only when all earlier changes are applied, and uses only what it
  * has observed in this term. It decides on a change and appends it in the same turn of the event
@@ -100,7 +100,8 @@ export class Autopilot {
   #dueVoters(members: readonly ObservedMember[]): ObservedMember[] | null {
     const { clock, electionTimeoutMs } = this.context;
     // Do not change the voters while a member runs 0.2.0, which cannot read the entry of a joint
-    // change. If a 0.3.0 member became leader later, it would send that entry to the 0.2.0 member.
+    // change. This build never connects to such a member, but a later leader that runs 0.3.0 would
+    // send it the entry.
     if (members.some(isOutdated)) return null;
     const isNew = clock.now() - this.#watchingSince < electionTimeoutMs;
     if (isNew && !members.every(({ isHealthy }) => isHealthy)) return null;
@@ -110,9 +111,9 @@ export class Autopilot {
 
   /**
    * Whether the members have proved their health by storing an empty entry, which is appended when
-   * the change becomes due. A majority of the current voters must store it, and so must every
-   * member of `wanted` that looks healthy. The wait is short, because a member that does not store
-   * the entry is soon considered unhealthy.
+   * a change of voters becomes due. A majority of the current voters must store it, and so must
+   * every member of `wanted` that looks healthy. The wait is short, because a member that does not
+   * store the entry is soon considered unhealthy.
    */
   #haveProvedHealth(wanted: readonly ObservedMember[]): boolean {
     const { consensus } = this.context;

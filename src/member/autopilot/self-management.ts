@@ -21,12 +21,12 @@ const HAND_OVER_POLL_MS = 20;
 
 /**
  * The part of self-management that runs on every member. The member announces in the member list
- * that the autopilot may manage it, and later that it is stopping. The member never promotes or
- * demotes anyone itself, but waits for the leader's autopilot to do so.
+ * that the autopilot may manage it, and later announces its own shutdown there too. The member
+ * never promotes or demotes anyone itself, but waits for the leader's autopilot to do so.
  *
- * Invariant: an announcement is a membership change, so the leader orders it with all other
- * membership changes. Once a learner has applied its own announcement that it is stopping, it will
- * not be promoted.
+ * Invariant: an announcement is a membership change, so the leader processes it in sequence with
+ * all other membership changes. Once a learner has applied its own announcement that it is
+ * stopping, it will not be promoted.
  */
 export class SelfManagement {
   /** See `MemberApi.isAwaitingVote`. */
@@ -49,9 +49,9 @@ export class SelfManagement {
   }
 
   /**
-   * Keeps this member's announcement in the member list up to date. Call this when the member has
-   * caught up. A manually managed member announces nothing. It only withdraws any announcement that
-   * remains from an earlier run in which it was self-managed.
+   * Updates this member's announcement in the member list whenever it is out of date. Call this
+   * when the member has caught up. A manually managed member announces nothing. It only withdraws
+   * any announcement that remains from an earlier run in which it was self-managed.
    */
   async run(): Promise<void> {
     const { selfManagement, clock, consensus, heartbeatIntervalMs } = this.context;
@@ -95,8 +95,8 @@ export class SelfManagement {
     const { selfManagement } = this.context;
     if (selfManagement === undefined) return undefined;
     // With `staysMember`, a temporary member announces itself as persistent so that it is not
-    // removed. It waits until it is a learner before doing so. Otherwise the cluster would be left
-    // with a voter that never returns if the process that should restart the member exits too.
+    // removed. It waits until it is a learner before doing so, because the expected restart may
+    // never happen, and the cluster must not be left with a voter that never returns.
     const isKept = this.#staysMember && this.#own?.isLearner === true;
     return { isTemporary: selfManagement.leavesOnStop && !isKept, isStopping: this.#isStopping };
   }
@@ -134,9 +134,9 @@ export class SelfManagement {
   }
 
   /**
-   * Waits until the autopilot has taken this member's vote away. A voter that stops too early can
-   * cost the cluster its majority, perhaps permanently. The member therefore keeps waiting even
-   * while there is no leader. It gives up early if too few voters are running to form a majority.
+   * Waits until the autopilot has demoted this member. A voter that stops too early can cost the
+   * cluster its majority, perhaps permanently. The member therefore keeps waiting even while there
+   * is no leader. It gives up early if too few voters are running to form a majority.
    */
   async #waitForAutopilot({ leavesOnStop }: SelfManagementOptions): Promise<void> {
     const { clock, consensus, electionTimeoutMs, logger } = this.context;
@@ -173,8 +173,9 @@ export class SelfManagement {
 
   /**
    * Whether this member may stop now. A voter must keep running while the autopilot may still
-   * promote or demote any member, because each such change needs a majority. Only the leader knows
-   * which members are healthy, so this method assumes that all of them are.
+   * promote or demote any member, because each such change needs a majority. To predict those
+   * changes, this method assumes that all members are healthy, because only the leader knows their
+   * real health.
    */
   #hasHandedOver(): boolean {
     const { consensus, members, memberId, lastApplied } = this.context;

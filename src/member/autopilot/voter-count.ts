@@ -9,8 +9,8 @@ import type { VoterSettings } from './wanted-voters.js';
  *
  * There is one exception. If the cluster has at least three voters, and their number differs from
  * `--voters` by more than one, the other members probably use a different value. The current number
- * of voters is then kept. A count below three is ignored, because it may only mean that replicas
- * have left. A difference of one is ignored, because it also occurs while a 0.3.0 leader is
+ * of voters is then kept. Having fewer than three voters proves nothing, because replicas may
+ * simply have left. Nor does a difference of one, which also occurs while a 0.3.0 leader is
  * replacing a voter.
  */
 export function currentVoterSettings({

@@ -9,7 +9,7 @@ import { MAX_MANAGED_LEARNERS } from '../membership/reconfiguration.js';
  * All durations are measured in election timeouts.
  */
 
-/** A voter that is not healthy for this long loses its vote, if a learner can take it. */
+/** A voter that is unhealthy for this long is demoted, if a learner can replace it. */
 const REPLACE_AFTER = 5;
 /** An unhealthy voter keeps its vote this long if replacing it would give one zone a majority. */
 const ZONE_MAJORITY_AFTER = 600;
@@ -43,8 +43,8 @@ export interface ObservedMember extends MemberRecord {
 }
 
 /**
- * Describes `member` as healthy. This is for code that runs on any member, because only the leader
- * knows which members really are healthy.
+ * Describes `member` as healthy. Code that also runs on followers has to make this assumption,
+ * because only the leader knows which members really are healthy.
  */
 export function assumeHealthy(member: MemberRecord, isLeader: boolean): ObservedMember {
   return { ...member, isLeader, isHealthy: true, unhealthyFor: 0, stalledFor: 0, silentFor: 0 };
@@ -150,8 +150,8 @@ export function removalReason(
 ): string | null {
   const { isLearner, management, silentFor, stalledFor } = member;
   if (!isLearner || !management) return null;
-  // A learner that makes no progress but still replies may be installing a large snapshot. It is
-  // therefore kept for REMOVE_PERSISTENT_AFTER, even if it is temporary.
+  // A learner that makes no progress but still replies may be installing a large snapshot. Such a
+  // learner gets the longer timeout, REMOVE_PERSISTENT_AFTER, even if it is a temporary member.
   const isOverdue = management.isTemporary && silentFor >= REMOVE_TEMPORARY_AFTER;
   if (isOverdue || stalledFor >= REMOVE_PERSISTENT_AFTER) {
     return 'it has made no progress for a long time';
@@ -169,8 +169,8 @@ export function isStopping({ management }: MemberRecord): boolean {
 }
 
 /**
- * Whether the member may be chosen as a voter. A voter remains a candidate even while it is down. A
- * manually managed learner is never a candidate.
+ * Whether the member may be chosen as a voter. A voter remains eligible even while it is down. A
+ * manually managed learner is never eligible.
  */
 function isCandidate(member: ObservedMember): boolean {
   if (!member.isLearner) return !isLeaving(member);

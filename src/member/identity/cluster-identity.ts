@@ -19,9 +19,9 @@ export interface Timeline {
 }
 
 /**
- * Identifies the cluster to which a member belongs. A member sends these fields in its
- * `Introduction` message to a peer, and when a replica asks it to describe its cluster (see
- * lifecycle/survey.ts).
+ * Identifies the cluster to which a member belongs. A member sends these fields to each peer in its
+ * `Introduction` message. It also sends them to any replica that asks for a description of the
+ * cluster (see lifecycle/survey.ts).
  */
 export interface ClusterIdentity {
   readonly clusterId: bigint;

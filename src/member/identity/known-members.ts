@@ -54,7 +54,7 @@ export class KnownMembers {
     return [...peers.values()];
   }
 
-  /** Called when the applied members may have changed. */
+  /** Called when the applied member list may have changed. */
   onChanged(): void {
     const members = this.list();
     const known = this.store.knownMembers;
@@ -90,7 +90,7 @@ export class KnownMembers {
     this.onPeers?.(peers);
   }
 
-  /** Called by runRequestTimeouts. */
+  /** Drops the expired addresses of removed members. Called by runRequestTimeouts. */
   expire(now: number): void {
     if (Math.min(...this.#keptUntil.values()) <= now) this.refreshAddresses();
   }

@@ -33,8 +33,8 @@ type Store = Pick<
  * and entries that it has acknowledged. If a directory is copied while it is in use, the same
  * member can vote twice.
  *
- * Invariant: such a member takes no part in consensus with a peer that knows a later incarnation of
- * that member.
+ * Invariant: if a peer knows a later incarnation of a member than the one that is running, the peer
+ * and the member exchange no consensus messages.
  *
  * To ensure this, each incarnation of a member has a number and a random id, which the member
  * publishes to the cluster (runPublisher). When two members connect, each sends its own incarnation
@@ -85,7 +85,7 @@ export class MemberIdentity implements ClusterIdentity {
     return { id, origin, isOpen, ancestors: applied.ancestors };
   }
 
-  /** Called when the key space may have received the timeline ID. */
+  /** Saves the timeline beside the Raft log, once the key space has a timeline ID. */
   saveTimeline(): void {
     const { kv, logger } = this.context;
     const { timeline } = kv();
@@ -137,10 +137,10 @@ export class MemberIdentity implements ClusterIdentity {
   /**
    * The latest incarnation of `peer` that this member knows of.
    *
-   * Unapplied entries count too, because their incarnations decide who may take part in an
-   * election. After a crash, the entries that were not flushed stay unapplied until a leader has
-   * been elected. Even uncommitted entries are safe to use, because a member records an incarnation
-   * in its data directory before it publishes it.
+   * Incarnations in unapplied entries count too. After a crash, recent entries may stay unapplied
+   * until a leader is elected, and an outdated peer must be kept out of that election. Even
+   * uncommitted entries are safe to use, because a member records an incarnation in its data
+   * directory before it publishes it.
    */
   latestIncarnation(peer: bigint): Incarnation | undefined {
     const { consensus, lastApplied } = this.context;
@@ -182,8 +182,8 @@ export class MemberIdentity implements ClusterIdentity {
       return refuse('refused a peer that knows a later incarnation of this member');
     }
     if (isSuperseded(incarnation, this.latestIncarnation(fromId))) {
-      // The peer is outdated. If it nevertheless has a leader, its cluster is running without
-      // entries that this member has, so the two logs have diverged.
+      // This member's log records a later incarnation of the peer. If the peer nevertheless has a
+      // leader, that leader must lack the record, so its log has diverged from this member's log.
       if (peer.hasLeader) this.node.onDivergedCluster(fromId);
       return refuse('refused a member, because a later incarnation of it is known');
     }
@@ -191,9 +191,9 @@ export class MemberIdentity implements ClusterIdentity {
   }
 
   /**
-   * Detects a caller that the cluster has forgotten. Such a caller has this cluster's data, but
-   * this member is up to date and has no record that the caller was ever added or removed. In that
-   * case, the method reports the caller to `onDivergence` and returns true.
+   * Detects a caller that the cluster has forgotten. Such a caller has this cluster's data, yet
+   * this member, although up to date, has no record that the caller was ever added or removed. In
+   * that case, the method reports the caller to `onDivergence` and returns true.
    */
   reportIfForgotten({ fromId: caller, timeline }: PeerCredentials): boolean {
     const { consensus, kv } = this.context;
@@ -227,8 +227,8 @@ export class MemberIdentity implements ClusterIdentity {
   #onLaterIncarnationClaimed(peer: bigint, peerHasLeader: boolean): void {
     const { clock, heartbeatIntervalMs, kv, consensus } = this.context;
     if (this.isPublished) this.onDivergence(peer);
-    // Ignore the claim of a diverged peer, whose incarnations come from a log that the cluster has
-    // abandoned.
+    // Ignore the claim if the peer has diverged, because the claim is then based on a log that the
+    // cluster has abandoned.
     if (kv().alarms.find(AlarmType.diverged, peer)) return;
     if (this.isPublished && (consensus.hasActiveLeader() || !peerHasLeader)) return;
     this.node.halt();
@@ -248,10 +248,10 @@ export class MemberIdentity implements ClusterIdentity {
   }
 
   /**
-   * Called when the cluster may know of another incarnation of this member. If that incarnation
-   * supersedes the running incarnation, the member stops and marks its data directory as refused.
-   * Without the mark, a later start from this directory could get a higher number than the
-   * superseding incarnation, and be accepted.
+   * Checks whether the cluster has recorded an incarnation of this member that supersedes the
+   * running incarnation. If so, the member stops and marks its data directory as refused. Without
+   * the mark, a later start from this directory could get a higher number than the superseding
+   * incarnation, and be accepted.
    */
   onMembers(): void {
     const { consensus, logger } = this.context;

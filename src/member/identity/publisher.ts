@@ -16,8 +16,8 @@ const STOP_POLL_MS = 50;
  * version.
  *
  * It first waits until this member has applied everything that is committed. If the member's data
- * directory was emptied or is old, the member thus learns that it is outdated, and publishes
- * nothing. A member that cannot reach a majority publishes nothing either.
+ * directory was emptied or is an old copy, the applied entries reveal a later incarnation, and the
+ * member publishes nothing. A member that cannot reach a majority publishes nothing either.
  *
  * If the timeline has no id yet, the member proposes one before publishing. As a result, every data
  * directory that has recorded an incarnation also knows its timeline.
@@ -79,7 +79,7 @@ export async function keepPublished(
   while (!consensus.isStopped && identity.isPublished) {
     const { zone: knownZone = '', votersOption = 0 } = kv().member(memberId) ?? {};
     const isUpToDate = knownZone === zone && votersOption === (selfManagement?.voters ?? 0);
-    // Only the options of a self-managed member can change.
+    // Keep checking only if the member is self-managed, because otherwise its options never change.
     if (isUpToDate && selfManagement === undefined) return;
     if (!isUpToDate && kv().commandVersion >= SETTINGS_VERSION) {
       await tryPropose(propose, CommandKind.publishMember, encodePublication(context, identity));
@@ -100,7 +100,8 @@ function tryPropose(propose: Propose, kind: CommandKind, request: Buffer): Promi
 }
 
 /**
- * Waits until everything that is committed is applied here, or until the member stops.
+ * Uses a linearizable read to wait until this member has applied all committed entries, or until
+ * the member stops.
  *
  * @returns the error of the read, or null
  */

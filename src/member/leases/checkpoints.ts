@@ -9,8 +9,8 @@ const SCAN_INTERVAL_MS = 5000;
 /** Leases whose TTL is at most this many scan intervals (one minute) get no checkpoints. */
 const SHORT_TTL_INTERVALS = 12;
 /**
- * A lease that is long enough for checkpoints gets one at the latest when its remaining time has
- * dropped by this many scan intervals (five minutes, as in etcd).
+ * How far the remaining time of a long lease may drop before the lease must get a checkpoint, in
+ * scan intervals (five minutes, as in etcd).
  */
 const MAX_UNRECORDED_INTERVALS = 60;
 /** The maximum number of checkpoints in one command, as in etcd. */

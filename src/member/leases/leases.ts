@@ -30,7 +30,9 @@ import { ASK_AGAIN, type Lessor } from './lessor.js';
 /** How often a member looks for expired leases and resends unanswered requests, in ms. */
 const LEASE_POLL_MS = 100;
 
-/** A renewal or a TTL query. It goes to the leader, because only the leader times leases. */
+/**
+ * A renewal or a TTL query. It goes to the leader, because only the leader runs the lease timers.
+ */
 interface Pending {
   readonly request: LeaseTimeRequest;
   /** Clock reading (ms). */
@@ -70,8 +72,8 @@ export class Leases {
     const { electionTimeoutMs, maxLeasesPerUser = 0 } = this.context;
     // As in etcd, a lease lasts at least 1.5 election timeouts, so that it outlives an election.
     const minimum = Math.ceil((1.5 * electionTimeoutMs) / 1000);
-    // Leave it to the state machine to reject a TTL that is too large. While an alarm is active,
-    // the client must get the alarm's error instead of the error about the TTL.
+    // Leave it to the state machine to reject a TTL that is too large. The state machine checks
+    // alarms first, and an alarm's error must take precedence over the error about the TTL.
     const requested = Math.min(ttlSeconds, MAX_LEASE_TTL_SECONDS + 1);
     const granted = {
       ttlSeconds: Math.max(minimum, requested),
@@ -96,7 +98,7 @@ export class Leases {
     permissions?.checkUser();
     permissions?.checkWriteLease(id);
     // A restore in progress holds a lease, and the cluster refuses writes while that lease exists.
-    // So only root may renew that lease.
+    // Only root may renew it, because otherwise any user could keep writes blocked.
     if (id === kv.restoreId) permissions?.checkRoot();
     const { revision } = kv;
     return { ttlSeconds: await this.#askLeader({ id, isRenewal: true }, call), revision };
@@ -267,7 +269,7 @@ function writeKey(writer: WireWriter, key: KeyString): void {
   writer.content(5, keyToBytes(key));
 }
 
-/** Wraps `done` so that the request leaves its admission lane when it ends. */
+/** Wraps `done` so that the request releases its admission control ticket when it ends. */
 function leaving<T>(ticket: Ticket, done: Done<T>): Done<T> {
   return (error, result) => {
     ticket.leave(!(error instanceof MemberError));

@@ -126,8 +126,8 @@ export class Lessor {
    * Whether this member is the leader and has applied all entries of earlier terms.
    *
    * The first time this is true in a term, the method also restarts the timers of all leases. It
-   * extends each timer by an election timeout, because clients may have had no leader to renew
-   * their leases for that long.
+   * extends each timer by an election timeout, because the cluster may have had no leader for that
+   * long, and clients cannot renew leases without one.
    */
   #leads(): boolean {
     const { consensus, kv, electionTimeoutMs } = this.context;

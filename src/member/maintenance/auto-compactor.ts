@@ -22,8 +22,8 @@ interface RevisionSample {
 /**
  * Compacts history automatically (`--auto-compaction-mode`). Every member records revisions with
  * their times, so that a new leader knows the age of each revision. Only the leader compacts. A
- * member does not know the age of revisions that were created before it started, so it compacts by
- * age only once its oldest record is older than the retention period.
+ * member does not know the age of revisions that were created before it started, so it cannot
+ * compact by age until it has been recording for a whole retention period.
  */
 export class AutoCompactor {
   readonly #samples: RevisionSample[] = [];

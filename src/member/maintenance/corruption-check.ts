@@ -18,8 +18,8 @@ const MAX_TRIES = 10;
 const UNKNOWN_MEMBER = 0n;
 
 /**
- * The maximum number of DIVERGED alarms. A caller on the peer port chooses its own id, so without a
- * limit it could raise any number of alarms.
+ * The maximum number of DIVERGED alarms. There is one alarm per member id, and a caller on the peer
+ * port can claim any id. Without a limit, such a caller could raise any number of alarms.
  */
 const MAX_DIVERGED_ALARMS = 32;
 

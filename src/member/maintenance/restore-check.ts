@@ -19,7 +19,7 @@ export async function requireUploadFits(
   members: readonly DescribedMember[],
 ): Promise<void> {
   const { upload } = await loadState(view);
-  // The restore has already ended. The state machine reports its outcome.
+  // Skip the check if the restore has already ended. The state machine then reports the outcome.
   if (upload?.id !== id || upload.finishedMs > 0) return;
   const steps = censusOfUpload(view, upload, maxMemoryBytes);
   const census = await scheduler.finish('reads', MEMBER, steps);

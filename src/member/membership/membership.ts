@@ -103,8 +103,8 @@ export class Membership {
         'this member has not received the data of the cluster yet',
       );
     }
-    // Add the replica as a temporary member. It has no data until its first start, so the leader
-    // can remove it quickly if it disappears before then.
+    // Add the replica as a temporary member. The leader then removes it quickly if it disappears
+    // before its first start, when it has no data to lose.
     const management = { isTemporary: true, isStopping: false };
     const reason = 'it has asked to join';
     try {
@@ -118,8 +118,8 @@ export class Membership {
   }
 
   /**
-   * Answers a request that a peer has forwarded to this member as leader. Rejects with
-   * MalformedMessageError if the request is invalid.
+   * Answers a request that a peer has forwarded to the leader. Rejects with MalformedMessageError
+   * if the request is invalid.
    */
   async answer(request: MemberChangeRequest): Promise<MemberChangeResponse | null> {
     const answer = await this.queue.decide(readChangeRequest(request));

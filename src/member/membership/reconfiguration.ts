@@ -81,7 +81,8 @@ export class ReconfigurationQueue {
   ) {}
 
   /**
-   * Resolves to null when this member does not lead, or stops leading before there is an answer.
+   * Queues a change, and resolves to the decision on it. Resolves to null if this member is not the
+   * leader, or loses its leadership before it has decided.
    */
   decide(request: ChangeRequest): Promise<ChangeAnswer | null> {
     const { isLeader, term } = this.context.consensus;
@@ -248,8 +249,8 @@ export function checkReconfiguration(
   const needed = Math.min(largerMajority, voters.length);
   switch (change.kind) {
     case 'add':
-      // Always allow a self-managed cluster to add a learner, because the cluster needs a new
-      // learner most urgently when a voter is down.
+      // Always allow a self-managed cluster to add a learner, even while a voter is down, because
+      // that is when a new learner is needed most.
       if (change.management && change.isLearner) return null;
       // Adding a learner requires as many healthy voters as adding a voter, because the learner
       // will be promoted later.

@@ -18,13 +18,15 @@ import { estimateCost, isUrgent, weighWrite } from './write-costs.js';
 
 /**
  * Admission control multiplies the weight of a write from an unauthenticated client by this factor.
- * Otherwise any user could get around their share by also connecting without credentials.
+ * Otherwise any user could get more than their share of the write capacity by also connecting
+ * without credentials.
  */
 const UNAUTHENTICATED_FACTOR = 16;
 /**
- * The fraction of the leader's limit on uncommitted bytes that one member's writes can use. A
- * member reaches this fraction, and slows down its busiest callers, before the leader has to reject
- * any write. The leader cannot tell callers apart, so its rejections would affect all of them.
+ * The fraction of the leader's limit on uncommitted bytes that one member's writes can use. This
+ * lower limit makes the member slow down its busiest callers before the leader has to reject
+ * writes. Rejections by the leader would affect all callers, because the leader cannot tell them
+ * apart.
  */
 const LOG_PART = 1 / 4;
 

@@ -50,8 +50,8 @@ export class ReadBarrier {
   /**
    * Calls `done` once this member has applied everything that was committed before this call.
    *
-   * @param canSkipApply is called if, after a majority has confirmed the leader, some entries up to
-   *   `readIndex` are not applied yet. It returns true if the caller does not need those entries
+   * @param canSkipApply is called if the read index is confirmed, but some entries up to that index
+   *   are not applied yet. It returns true if the caller does not need those entries
    * @param call the object in which this method records when the leader was confirmed and when the
    *   entries were applied
    * @param begunAt the clock reading (ms) at which the read began. Default: now
@@ -140,13 +140,13 @@ interface SteppedRead<T> {
 }
 
 /**
- * Executes reads on the state that this member has applied. Large reads run in steps, and reads run
- * no faster than clients receive the responses.
+ * Executes reads on the state that this member has applied. Large reads run in steps. If clients
+ * are slow to receive their responses, further reads wait.
  */
 export class Queries {
   /**
-   * The functions that resume the reads that have exceeded LARGE_READ_BYTES. Only the first of
-   * these reads runs, and the others wait for it to end.
+   * The queue of reads that have exceeded LARGE_READ_BYTES. Each element is a function that resumes
+   * one read. Only the first read runs, and the others wait for it to end.
    */
   readonly #large: (() => void)[] = [];
 
@@ -314,7 +314,8 @@ export class Queries {
       if (!read || result === undefined) return;
       if (result && budget.hasRoom(result.body.length)) return done(null, result);
       if (!result && budget.hasRoom(Infinity)) {
-        // An open read holds back compaction, so it must not wait in the queue.
+        // Continue only if admission control admits the read at once. The read must not wait for
+        // admission while it is open, because an open read delays compaction.
         const { admission, clock } = this.context;
         const ticket = admission.lanes.longLists.tryEnter(call, 1, clock.now());
         if (ticket) return this.#stepThrough(read, budget, done, ticket);

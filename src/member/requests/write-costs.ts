@@ -7,8 +7,8 @@ import type { RequestOp } from '../../rpc/generated/etcdserverpb.js';
 import type { KvReader } from '../context.js';
 
 /**
- * If a write's cost reaches any one of the next three values, that write alone uses the whole
- * capacity of the lane for writes in admission control.
+ * Admission control gives a write the maximum weight if its cost reaches any of the next three
+ * values. Such a write uses up all the capacity that is available for writes.
  */
 const FULL_COPIED_BYTES = 128 * 1024 * 1024;
 const FULL_READ_BYTES = 1024 * 1024 * 1024;
@@ -34,8 +34,8 @@ export function estimateCost(
 /**
  * The weight of a write for admission control.
  *
- * @param sizePart the fraction of the admission lane's capacity that the write would use if only
- *   the size of its request counted
+ * @param sizePart the size of the request, as a fraction of the capacity that admission control has
+ *   for writes
  */
 export function weighWrite(cost: WriteCost, sizePart = 0): number {
   const part = Math.max(

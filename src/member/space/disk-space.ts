@@ -40,9 +40,9 @@ export class DiskSpace {
   #measuredRecordBytes = 0;
   #lacksMajority = false;
   /**
-   * A member that is out of disk space cannot stop until enough other voters have answered that
-   * they have space. This is the clock reading (ms) at which this member began to wait for those
-   * answers. It is null if the member is not waiting, or has no leader.
+   * A member that is out of disk space shuts down, but only after enough other voters have answered
+   * that they have space. This is the clock reading (ms) at which this member began to wait for
+   * those answers. It is null if the member is not waiting, or has no leader.
    */
   #silentSince: number | null = null;
 
@@ -124,7 +124,10 @@ export class DiskSpace {
     this.leave(new MemberError('MEMBER_DISK_FULL', text));
   }
 
-  /** Tells a peer whose disk is almost full whether this member has enough disk space. */
+  /**
+   * Reports whether this member has enough disk space. A peer asks when its own disk is almost
+   * full.
+   */
   async answer(): Promise<DiskSpaceResponse> {
     await this.#checkFreeSpace();
     return { hasSpace: !this.isLow };

@@ -18,14 +18,13 @@ const MIN_GARBAGE_PART = 0.25;
  */
 const TOLERATED_PART_OF_FREE_SPACE = 0.01;
 /**
- * The free space that one step of rewriting needs is assumed to be at most the size of the data in
- * use plus this many bytes. The extra bytes leave room for the latest writes.
+ * A margin for the latest writes. The reclaimer assumes that one rewrite step never needs more free
+ * space than the size of the live data plus this margin.
  */
 const SPARE_STEP_BYTES = 16 * MIB;
 
 /**
- * Gives the disk space that compacted history occupies back to the file system
- * (docs/decisions/0017).
+ * Frees the disk space that is occupied by compacted history (docs/decisions/0017).
  *
  * The reclaimer divides the key space into parts by revision. The garbage in a part is the size of
  * its files minus the size of its data that are still in use. The reclaimer rewrites the parts that

@@ -151,8 +151,8 @@ function* eachMember({ members, reports, hasMajority }: Cluster): Generator<Find
   if (!hasMajority) return;
   const best = bestInformed(reports);
   for (const member of members) {
-    // Skip a member that has diverged. The usual advice to restart it would not help, and the
-    // finding for its alarm gives the right remedy.
+    // Skip a member that has diverged, because the usual advice to restart it would not help. Its
+    // DIVERGED alarm is reported separately, with the right remedy.
     if (best?.divergedIds.includes(member.id)) continue;
     const problem = memberProblem(member, best?.appliedIndex ?? 0);
     if (problem) yield problem;
@@ -212,8 +212,8 @@ function* voters({ members, wantedVoters, hasMajority, needed }: Cluster): Gener
  * Reports for each zone whether the cluster would survive its loss. Members without `--zone` are
  * grouped by host instead.
  *
- * If no member has a zone, the hosts are reported only if there are several, and one of them has
- * more than one voter. Otherwise the report would add nothing to the summary of the cluster's
+ * If no member has a zone, the report is made only if the cluster spans several hosts and at least
+ * two voters share a host. Otherwise the report would add nothing to the summary of the cluster's
  * health.
  */
 function* zones({ zones: all, tolerance }: Cluster): Generator<Finding> {

@@ -5,7 +5,7 @@ import type { RaftStatus } from '../../raft/status.js';
 import type { ClusterHealth } from '../../rpc/generated/raftkv.status.js';
 import type { MemberContext } from '../context.js';
 
-/** How often a check polls whether the members have stored its entry, in ms. */
+/** The polling interval (ms) while a health check waits for the members to store an entry. */
 const POLL_MS = 5;
 
 /**
@@ -39,8 +39,8 @@ export class HealthCheck {
     const limitMs = STALLED_AFTER * electionTimeoutMs;
     const isAwaited = (id: bigint): boolean => {
       const { isHealthy, stalledMs, storedIndex } = consensus.memberHealth(id);
-      // Wait for healthy members to store the entry. Also wait for voters that have been stalled
-      // for less than `limitMs`, because just after an election no follower counts as healthy yet.
+      // Wait for healthy members to store the entry. Just after an election, no follower counts as
+      // healthy yet, so also wait for any voter until it has made no progress for `limitMs`.
       const isUndecided = hasVote(consensus.configuration, id) && stalledMs < limitMs;
       return storedIndex < entry.index && (isHealthy || isUndecided);
     };
@@ -49,9 +49,8 @@ export class HealthCheck {
       if (health === undefined || clock.now() >= at + limitMs) return health;
       const isWaiting = allMemberIds(consensus.configuration).some(isAwaited);
       const isComplete = clock.now() >= entry.at + limitMs || !isWaiting;
-      // If the majority seems to be lost, keep polling until the time limit. This process may just
-      // have been suspended. In that case, all other members seem to have failed until this process
-      // has read their replies.
+      // If the majority seems to be lost, keep polling until the time limit. After a suspension of
+      // this process, all other members seem to have failed until their replies have been read.
       if (isComplete && health.tolerance >= 0) return health;
     }
   }

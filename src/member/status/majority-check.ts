@@ -34,7 +34,8 @@ export async function runMajorityCheck(
   const after = (timeouts: number) => clock.now() + timeouts * electionTimeoutMs;
   let dueAt = after(FIRST_REPORT_TIMEOUTS);
   while (!consensus.isStopped) {
-    // If the log is empty, the other members may simply not have started yet.
+    // Report nothing while the log is empty, because the other members may simply not have started
+    // yet.
     if (consensus.hasActiveLeader() || consensus.log.lastIndex === 0) {
       reporter.isMajorityLost = false;
       dueAt = after(FIRST_REPORT_TIMEOUTS);

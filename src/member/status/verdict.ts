@@ -34,8 +34,7 @@ export function judge(members: readonly DescribedMember[], wantedVoters = 0): Ve
   const sets = votersAmong(members);
   const voters = members.filter(isVoter);
   // If a majority of the voters has a leader, a member counts as present only if it has a leader
-  // too. A member that answers but has no leader must be partitioned, or belong to another
-  // timeline.
+  // too. A member that answers but has no leader is then either partitioned or on another timeline.
   const isPresent = failureTolerance(sets, isLed) >= 0 ? isLed : answers;
   const isHealthy = (member: DescribedMember) => isPresent(member) && !member.isUnhealthy;
   const survivesLoss = (lost: readonly DescribedMember[]) =>

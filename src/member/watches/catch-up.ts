@@ -100,8 +100,8 @@ function readRange(
     const wasKnown = recent.has(revision);
     const all = recent.at(log, revision);
     const matching = all?.filter((event) => watch.matches(event.key, event.isDelete));
-    // If the revision is large and was not cached, spend the budget of a whole turn, because
-    // finding out that a revision is large can take a whole turn.
+    // `all` is null for a large revision. Unless that result was cached, finding it out may have
+    // taken a whole turn, so charge a whole turn to the budget.
     budget.spend(all?.length ?? (wasKnown ? 1 : TURN_CHANGES), 0);
     if (matching === undefined || (prevKv && hasLargePrevKvs(matching))) {
       return revision === watch.next ? null : { events, through: revision - 1 };
@@ -118,8 +118,8 @@ function readRange(
 }
 
 /**
- * Runs until the member stops, and sends events from history to unsynced watches, a few in each
- * turn of the event loop.
+ * Sends events from history to unsynced watches, serving a few watches in each turn of the event
+ * loop. Runs until the member stops.
  */
 export async function runWatchCatchUp(
   { scheduler, consensus }: MemberContext,

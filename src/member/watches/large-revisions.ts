@@ -87,8 +87,8 @@ export class LargeRevisions {
   }
 
   /**
-   * If a watch in the party has a hold (see HeldHistory), returns a separate hold on the same
-   * history. The party needs its own hold, because that watch may leave the party.
+   * If history is being held for a watch in the party (see HeldHistory), returns a change log that
+   * holds the same history. The party needs its own hold, because that watch may leave the party.
    */
   #logFor(party: ReadonlySet<HubWatch>, revision: number): ChangeLog | undefined {
     for (const watch of party) {

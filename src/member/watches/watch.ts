@@ -47,8 +47,8 @@ interface WatchOwner {
 export class HubWatch implements Watch {
   state: WatchState = 'slow';
   /**
-   * If the watch has received only some parts of revision `next`, this is the position within that
-   * revision of the next change to send. Otherwise it is 0.
+   * If the watch has received only some parts of revision `next`, this is the position at which
+   * sending continues within that revision. Otherwise it is 0.
    */
   nextSub = 0;
   /** Set by the WatchIndex while the watch is synced. */

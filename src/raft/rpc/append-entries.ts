@@ -63,9 +63,9 @@ const COMMIT_DELAY_MS = 10;
 
 /**
  * Sends the commit index to a peer that lacks it. If a request or a watch on that peer is waiting
- * for a commit, the index is sent at once. Otherwise it is sent with the next entries, or alone
- * after a short delay. The same message carries `leaderSavedIndex`, which lets the peer commit by
- * itself (follower-commit.ts).
+ * for a commit, the index is sent at once. Otherwise it is sent with the next entries, or in a
+ * separate message after a short delay. In each case the message also carries `leaderSavedIndex`,
+ * which lets the peer advance its commit index by itself (follower-commit.ts).
  */
 export function announceCommitIndex(raft: Raft, peer: MemberId, progress: Progress): void {
   if (needsCommitIndex(raft, peer, progress)) {
@@ -175,8 +175,9 @@ function onAppendEntriesReply(
   const progress = raft.progress.get(peer);
   if (!progress) return;
   if (hasForgottenCommit(raft, reply.commitIndex)) {
-    // This leader has lost entries that the peer has committed. Stepping down is enough: if the
-    // next leader also lacks those entries, the peer will reject the next leader.
+    // This leader has lost entries that the peer has committed. Step down, so that a member that
+    // has them can be elected. If the next leader lacks them too, the peer will detect the
+    // divergence and reject that leader.
     raft.ports.logger.error(
       { peer: formatId(peer), peerCommitIndex: reply.commitIndex, lastIndex: raft.log.lastIndex },
       'stepping down, this leader has lost entries that a peer has committed',
@@ -185,8 +186,8 @@ function onAppendEntriesReply(
     return;
   }
 
-  // The logs count as compared only if the summary covers everything that the peer has committed. A
-  // summary says nothing about entries that were appended after it was made.
+  // The peer has checked its log for divergence against `logSummary`. If the peer has committed
+  // entries beyond the end of that summary, they are still unchecked, so keep sending summaries.
   if (args.logSummary && reply.commitIndex <= args.logSummary.lastIndex) {
     progress.isLogCompared = true;
   }
@@ -223,9 +224,9 @@ function knowsItsRemoval(
 }
 
 /**
- * Whether a rejection shows that the peer's disk has lost an entry that it had acknowledged. A
- * delayed message cannot cause such a rejection, because a leader never deletes entries from the
- * end of its log, and a follower never deletes entries that match the leader's log.
+ * Whether a rejection shows that the peer has lost an acknowledged entry from its disk. A delayed
+ * message cannot cause such a rejection, because a leader never deletes entries from the end of its
+ * log, and a follower never deletes entries that match the leader's log.
  */
 function lacksAcknowledged(
   { log }: Raft,
@@ -256,7 +257,7 @@ function onLostEntries(
 
 /**
  * Sends a snapshot to a peer that reports a damaged state machine. Meanwhile the peer still
- * receives entries, and its acknowledgements count.
+ * receives entries, and its acknowledgements still count toward a majority.
  */
 function onSnapshotNeed(
   raft: Raft,
@@ -331,7 +332,10 @@ function onAppendEntriesLost(
   if (raft.progress.get(peer) === progress) sendAgain(progress, args);
 }
 
-/** Resumes sending after matchIndex, because the entries of `args` may not have been stored. */
+/**
+ * Goes back to sending from matchIndex + 1, unless the peer is known to have stored the entries of
+ * `args`.
+ */
 function sendAgain(progress: Progress, args: AppendEntriesArgs): void {
   const isStored = args.prevLogIndex + args.entries.length <= progress.matchIndex;
   if (progress.mode === 'replicate' && !isStored) progress.backToProbe(progress.matchIndex + 1);
@@ -490,8 +494,8 @@ function findMismatch(
   args: AppendEntriesArgs,
 ): { readonly index: LogIndex; readonly term: number } | null {
   const { log } = raft;
-  // A compacted entry counts as a match, because it is committed and hasDivergedFrom has found no
-  // difference.
+  // A compacted entry counts as a match, because it is committed, and hasDivergedFrom has already
+  // checked the leader's log for conflicts with committed entries.
   if (args.prevLogIndex <= log.marker.index) return null;
   if (log.termAt(args.prevLogIndex) === args.prevLogTerm) return null;
   const index = log.lastIndexWithTermAtMost(args.prevLogIndex, args.prevLogTerm);

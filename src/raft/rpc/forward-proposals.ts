@@ -87,9 +87,9 @@ export async function answerForwardProposals(
 }
 
 /**
- * Appends all proposals or none. Proposals that were forwarded in an earlier term are never
- * appended, because their sender may already have sent them again to the next leader. The term in
- * the message must equal the current term.
+ * Appends all proposals or none. They must have been forwarded in the current term. Proposals from
+ * an earlier term could be duplicates, because the follower may have resent them after the leader
+ * changed.
  */
 function handleForwardProposals(raft: Raft, args: ForwardProposalsArgs): ForwardProposalsReply {
   const term = raft.currentTerm;

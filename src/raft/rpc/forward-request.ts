@@ -18,8 +18,8 @@ export async function forwardRequest(
 }
 
 /**
- * Receiver: returns a response only if this member is the leader in the term of the request, both
- * before and after it computes the response.
+ * Receiver: returns a response only if this member is the leader in the request's term. Leadership
+ * is checked both before and after the response is computed.
  */
 export async function answerForwardRequest(
   raft: Raft,

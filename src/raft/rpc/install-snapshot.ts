@@ -26,8 +26,9 @@ const MAX_UNANSWERED_CHUNKS = 20;
 const TIMEOUTS_UNTIL_DOWN = 3;
 
 /**
- * Whether the peer has replied recently. Only such a peer is sent a snapshot, because an open
- * snapshot prevents the leader from freeing the disk space of deleted data.
+ * Whether the peer has replied recently. The leader sends no snapshot to a silent peer. The
+ * transfer would stall, and while a snapshot is open, the leader cannot free the disk space of
+ * deleted data.
  */
 export function isResponding({ ports, options }: Raft, { lastAckAt }: Progress): boolean {
   return ports.clock.now() - lastAckAt < TIMEOUTS_UNTIL_DOWN * options.electionTimeoutMs;
@@ -190,8 +191,8 @@ function handleInstallSnapshot(
   if (raft.hasStateThrough(args.snapshot.index)) {
     return { term: raft.currentTerm, nextOffset: 0, installed: true };
   }
-  // A snapshot that replaces damaged data must cover all entries that this member has applied. If
-  // it covers fewer, it comes from a transfer that began before the damage was found.
+  // A snapshot that replaces damaged data must cover all entries that this member has applied.
+  // Ignore an older snapshot, which can arrive if its transfer began before the damage was found.
   if (raft.neededSnapshot !== null && args.snapshot.index < raft.neededSnapshot) return 'ignore';
   const transfer = raft.incomingTransfer;
   const isCurrentTransfer = transfer?.transferId === args.transferId && transfer.term === args.term;
@@ -223,8 +224,8 @@ async function writeChunk(raft: Raft, args: InstallSnapshotArgs): Promise<void> 
     if (transfer === null) return;
     const isWritten = await writeTo(raft, transfer, args);
     if (!isWritten || !args.done) return;
-    // If the leader resends the last chunk while the snapshot is being installed, this member
-    // replies as if it were still writing that chunk.
+    // `isReceivingSnapshot` stays set during the installation. If the leader resends the last chunk
+    // meanwhile, this member reports its progress and does not write the chunk again.
     await install(raft, transfer);
     raft.incomingTransfer = null;
   } finally {
@@ -264,8 +265,8 @@ export async function abandonTransfer(raft: Raft): Promise<void> {
 
 /**
  * Writes the chunk. If it is the last chunk, also verifies the snapshot. If the snapshot is damaged
- * or the disk is full, discards the snapshot, and the leader then starts a new transfer. Rejects
- * with StorageError if the disk fails.
+ * or the disk is full, the snapshot is discarded and the leader starts a new transfer. Rejects with
+ * StorageError if the disk fails.
  */
 async function writeTo(
   raft: Raft,

@@ -11,7 +11,7 @@ import { confirmedRound, needsCommitIndex, sendHeartbeatTo } from './append-entr
  * deadline fails.
  */
 export function beginReadRound(raft: Raft): void {
-  // Check again whether the rounds in flight are confirmed. A round may have been waiting for the
+  // Check again whether the pending rounds are confirmed. A round may have been waiting for the
   // reply of a member that has since been removed from the cluster.
   if (raft.readRounds.areInFlight) raft.readRounds.confirm(confirmedRound(raft));
   if (!raft.readRounds.hasRoom || !raft.hasCommittedInTerm()) return;
@@ -116,9 +116,9 @@ function addForwardedRead(raft: Raft, args: ReadIndexArgs, done: ReadIndexDone):
  * confirmation round. That is the case if `origin` and this leader form a majority, as they do
  * in a cluster with three voters.
  *
- * Both members were in this term after the reads began: `origin` when it sent the request, and this
- * leader now. A leader of a later term needs the vote of one of them, so no such leader existed
- * when the reads began.
+ * Both members were still in this term after the reads began: `origin` was in it when it sent the
+ * request, and this leader is in it now. A leader of a later term needs the vote of one of them, so
+ * no such leader existed when the reads began.
  */
 function isConfirmedBy(raft: Raft, origin: MemberId): boolean {
   return raft.hasCommittedInTerm() && isMajorityWith(raft, origin);

@@ -111,9 +111,9 @@ export async function answerRequestVote(
  * there is a working leader (thesis 4.2.3).
  *
  * This member does not consult its own configuration before it votes (thesis 4.1), because the
- * candidate counts votes according to the candidate's configuration. A member that has just joined
- * can therefore vote before it has received its first snapshot, and the cluster may need that vote
- * for a majority.
+ * candidate's configuration decides which votes count. A member that has just joined can therefore
+ * vote before it has received its first snapshot, and the cluster may need that vote for a
+ * majority.
  *
  * The vote of a newly joined member is safe, because that member is simply a voter with an empty
  * log. It has acknowledged no entries, and it cannot have voted before, because each added member

@@ -13,10 +13,10 @@ export const LOCK_NAME = 'lock';
  * databases as locks. The locks of the real databases are not enough, because a member changes the
  * files of those databases before it opens them.
  *
- * If a process tries to lock a database that it has already locked, LevelDB refuses, but it also
- * releases the operating system's lock that the process held. Two databases are therefore needed.
- * The first is shared by all threads of a process and keeps other processes out. The second keeps
- * out the other threads of the same process.
+ * This function uses two databases. The first keeps other processes out, and all threads of this
+ * process share it. The second keeps the other threads out. One database cannot do both: when
+ * LevelDB refuses a second thread, it releases the operating system's lock as a side effect, which
+ * would let other processes in.
  *
  * @throws DirectoryLockedError
  */

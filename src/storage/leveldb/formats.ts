@@ -85,8 +85,8 @@ export function usedFiles(
         if (field === 'n') numbers.push(record.readNumber());
         else strings.push(record.readBytes(record.readNumber()));
       }
-      // A record that moves a table to another level lists the deletion before the addition, so
-      // applying the tags in order keeps the table.
+      // When a table moves to another level, the record has DELETED_TABLE before NEW_TABLE. The
+      // table is therefore removed from the map and then added again.
       if (tag === DELETED_TABLE) {
         tables.delete(numbers[1]!);
       } else if (tag === NEW_TABLE) {
@@ -101,8 +101,8 @@ export function usedFiles(
 
 /**
  * Checks that the blocks of a table can be parsed, and that the table's keys are in ascending order
- * and lie within `bounds`. A table that fails this check can make LevelDB abort the process,
- * because LevelDB does not verify block checksums.
+ * and lie within `bounds`. LevelDB parses blocks without verifying their checksums, and can abort
+ * the process when it reads a malformed one.
  *
  * This function checks the structure instead of the block checksums, because records have their own
  * checksums and a damaged value in a deleted record does no harm.

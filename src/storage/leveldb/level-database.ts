@@ -17,7 +17,7 @@ const MIB = 1024 * 1024;
 const PAGE_PAIRS = 1000;
 const PAGE_BYTES = MIB;
 
-/** A key that no record has, and that sorts before the keys of all records. */
+/** An unused key that sorts before the keys of all records. */
 const FIRST_KEY = Buffer.of(0x00);
 
 /**
@@ -27,8 +27,8 @@ const OPERATIONS_PER_TURN = 1000;
 const BYTES_PER_TURN = 4 * MIB;
 
 /**
- * The maximum number of bytes that LevelDB writes when it merges table files of the key space
- * database. The limit applies to each merge, except for merges of level 0, which can write more.
+ * The maximum number of bytes that LevelDB writes in one merge of the key space's table files.
+ * Merges of level 0 are an exception and can write more.
  */
 const MERGE_BYTES = 32 * MIB;
 /**
@@ -91,8 +91,8 @@ export class LevelDatabase implements Database {
 
   async writeTables(): Promise<void> {
     await this.#compactRange(FIRST_KEY, FIRST_KEY);
-    // This write changes no data, but it syncs the names of the new files. It also reports the
-    // error if LevelDB could not write those files.
+    // This write changes no data, but it syncs the directory entries of the new table files. It
+    // also reports the error if LevelDB could not write those files.
     await this.write([{ key: FIRST_KEY, value: null }]);
   }
 
@@ -196,7 +196,8 @@ export class LevelDatabase implements Database {
 
   async #syncNames(changeMs: number): Promise<void> {
     // If the directory changed only just now, a further change could get the same modification
-    // time. In that case do not record the time, so that the next write syncs again.
+    // time. Recording such a recent time would hide that change, so leave it unrecorded. The next
+    // write then syncs the directory again.
     if (Date.now() - changeMs > CLOCK_TICK_MS) this.#syncedChangeMs = changeMs;
     await syncFile(this.level.location);
   }

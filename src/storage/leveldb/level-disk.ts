@@ -29,8 +29,8 @@ const RAFT_TUNING = {
 /**
  * LevelDB's settings for the key space. Values are read in random order, and the state machine
  * caches them itself. One merge in LevelDB covers up to 25 files, so the file size limits how long
- * a merge takes and how much free space it needs. The file size also limits how long a write to the
- * Raft log is delayed, because that write waits while one of these files is synced.
+ * a merge takes and how much free space it needs. Small files also keep the Raft log fast, because
+ * its writes have to wait while the disk syncs a file of the key space.
  */
 const KV_TUNING = {
   writeBufferSize: 8 * MIB,
@@ -61,7 +61,7 @@ function varied(bytes: number): number {
 /** The same histogram buckets as in etcd, in seconds. */
 const SYNC_BOUNDS = exponentialBounds(0.001, 2, 14);
 
-/** How long synced writes to the databases of a member take. */
+/** The latencies of synced writes to a member's databases. */
 export class DiskMeters {
   readonly raft = new Histogram(SYNC_BOUNDS);
   readonly kv = new Histogram(SYNC_BOUNDS);
@@ -107,9 +107,9 @@ export async function openDataDirectory(
       makeDirectory(directory);
       unlocks.push(await lockDirectory(directory));
     }
-    // Sync the directory, because an earlier process may have been killed after it replaced a file
-    // but before it synced. If a power failure then brought the old log.meta back, that file could
-    // name a database that this process has removed.
+    // An earlier process may have been killed between replacing log.meta and syncing the directory,
+    // so sync it now. Otherwise a power failure could bring back the old log.meta, which may refer
+    // to a database that this process has removed by then.
     await syncFile(path);
     return { disk, meters: disk.meters, close };
   } catch (thrown) {

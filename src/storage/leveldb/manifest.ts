@@ -28,8 +28,8 @@ export async function withNewestManifest<T>(location: string, open: () => Promis
       return await open();
     } catch (thrown) {
       failure = thrown;
-      // Only corruption justifies trying an older MANIFEST. After any other error the newer
-      // MANIFEST may be complete, and LevelDB would replace it when opening the older one.
+      // Try an older MANIFEST only after a corruption error. With any other error, the newer
+      // MANIFEST may be intact, and opening the database with an older one would destroy it.
       if (errorCode(asError(thrown).cause) !== 'LEVEL_CORRUPTION') break;
     }
   }
@@ -63,8 +63,8 @@ async function assertWellFormedTables(
 }
 
 /**
- * Removes the tables and write-ahead logs that a closed database does not use. LevelDB also removes
- * them when it opens a database, but it writes new files first, and so fails on a full disk. This
+ * Removes the obsolete tables and write-ahead logs of a closed database. LevelDB also removes them
+ * when it opens a database, but it writes new files first, and so fails on a full disk. This
  * function needs no free space. It removes nothing if there is any doubt about the MANIFEST.
  */
 export async function removeObsoleteFiles(location: string): Promise<void> {

@@ -19,7 +19,7 @@ const BATCH_OVERHEAD_BYTES = 32;
 const STEP = Buffer.alloc(PREALLOCATED_BYTES, FILLER);
 
 /**
- * Extends the write-ahead log of a LevelDB before small writes need the space. Those writes then
+ * Preallocates space in LevelDB's write-ahead log by appending filler bytes. Small writes then
  * overwrite existing blocks, so their sync does not have to wait for the journal of the file system
  * (docs/decisions/0028).
  *

@@ -103,7 +103,7 @@ function joinBlocks(content: Buffer, start: number, end: number): Buffer {
   return Buffer.concat(parts);
 }
 
-/** The length of any value that `findValues` looks for fits in a varint of this many bytes. */
+/** The maximum size of the varint length prefix that `findValues` expects before a value. */
 const MAX_LENGTH_BYTES = 2;
 const PUT = 1;
 

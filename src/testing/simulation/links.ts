@@ -43,8 +43,8 @@ export class Links {
   /** Machines that accept no incoming connections. They can still connect to others. */
   readonly closedPorts = new Set<number>();
   /**
-   * Each link has two connections, one for entries and one for other messages. For each connection,
-   * this holds the time until which it is busy sending queued messages.
+   * Each link has two connections, one for entries and one for other messages. This array holds the
+   * time at which each connection finishes sending its queued messages.
    */
   readonly busyUntilMs: Float64Array;
   readonly #cut: Uint8Array;

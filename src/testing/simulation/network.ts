@@ -171,8 +171,8 @@ export class Network {
       : [];
     call.isLost = delays.length === 0;
     const { repairs } = links;
-    // The real transport never duplicates a message. Members rely on this guarantee only for
-    // forwarded proposals, so the simulation may duplicate all other messages.
+    // The real transport never duplicates a message. Forwarded proposals depend on that guarantee,
+    // so the simulation does not duplicate them. It may duplicate any other message.
     for (const delayMs of rpc === 'forwardProposals' ? delays.slice(0, 1) : delays) {
       scheduler.arriveAt(to, delayMs, rpc, () => {
         // Drop a TimeoutNow that was sent before the links were repaired. It would start an
@@ -216,8 +216,7 @@ export class Network {
   }
 
   /**
-   * Passes a request that has just arrived to the process that is now running on the receiving
-   * machine, and sends the reply back.
+   * Delivers a request to the receiving machine's current process, and sends the reply back.
    */
   async #receive<N extends RpcName>(call: Call<N>, args: Rpcs[N]['args']): Promise<void> {
     const { scheduler, links, observer } = this.options;

@@ -78,8 +78,8 @@ export class StoredDatabase {
   }
 
   /**
-   * Loses one of the last synced writes but keeps later ones. Returns false if there are too few
-   * writes.
+   * Drops one recently synced write, and keeps the writes that followed it. Returns false if there
+   * are too few writes.
    */
   loseWrite(random: SeededRandom): boolean {
     const recent = this.recent ?? [];
