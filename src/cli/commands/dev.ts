@@ -228,7 +228,8 @@ export const dev = defineCommand({
     await prepare(directory, layouts, flags);
     const interrupted = interruption();
     const script = process.argv[1] ?? '';
-    const raftkv = script.includes('node_modules')
+    // Outside a project that has installed raftkv, npx would download a package with that name.
+    const raftkv = fs.existsSync('node_modules/raftkv')
       ? 'npx raftkv'
       : SHELL.run + relative('', fs.realpathSync(script));
     const children: Child[] = [];
@@ -267,6 +268,7 @@ function welcome(
   raftkv: string,
 ): string {
   const endpoints = children.map(({ clientPort }) => `127.0.0.1:${clientPort}`);
+  const kill = `${SHELL.kill} ${leader.server.pid}`;
   return [
     `${counted(children.length, 'member')} in ${directory} ` +
       '(Ctrl-C stops the cluster and keeps the data; to delete the data, start with --fresh)',
@@ -280,6 +282,6 @@ function welcome(
     `  ${raftkv} put greeting "hello, raft"`,
     `  ${raftkv} get greeting`,
     `  ${raftkv} status`,
-    `  ${SHELL.kill} ${leader.server.pid}   # kills the leader; the other members elect a new one`,
+    ...(children.length >= 3 ? [`  ${kill}   # kills the leader; the others elect a new one`] : []),
   ].join('\n');
 }

@@ -98,8 +98,8 @@ export async function cancelRunning(client: Client): Promise<void> {
       throw thrown;
     }
     throw commandError(
-      'it is too late to cancel, because the backup has already been restored; ' +
-        'to undo the restore, restore the file named before-restore-*',
+      'it is too late to cancel, because the backup has already replaced the data; ' +
+        'to get the previous data back, restore the file named before-restore-* (see --save-to)',
     );
   }
   await writeLine('The restore was cancelled, and writes are accepted again.');

@@ -88,8 +88,8 @@ const FINDINGS = {
   VOTERS_NEEDED: [
     'warning',
     'voters',
-    'bring back the other voters first. After a scale-down, lower the number of voters with ' +
-      '`raftkv member set-voters`',
+    'bring back the other voters first. If you have scaled down a cluster that uses --join, ' +
+      'lower the number of voters with `raftkv member set-voters`',
   ],
 
   ZONE_SPARE: ['ok', 'zones', ''],
