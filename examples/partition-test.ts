@@ -1,8 +1,8 @@
 /*
  * Tests an application against network partitions. The application is a job runner that must never
  * run two jobs at the same time. The test runs it on a cluster in memory, in virtual time, with
- * twenty seeds. Each partition causes a warning about a lost lease, which is expected. Run it: npx
- * tsx examples/partition-test.ts
+ * twenty seeds. Each partition causes a warning about a lost lease, which is expected.
+ * Run it: npx tsx examples/partition-test.ts
  */
 import assert from 'node:assert/strict';
 import type { Coordinator } from 'raftkv';

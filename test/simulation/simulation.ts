@@ -3,7 +3,7 @@ import { asError } from '../../src/lib/errors.js';
 import { MemberError } from '../../src/member/errors.js';
 import type { Member } from '../../src/member/member.js';
 import { isDiskFailure } from '../../src/testing/simulation/disk.js';
-import { type Host,SimulatedCluster } from './cluster.js';
+import { type Host, SimulatedCluster } from './cluster.js';
 import { Oracle } from './oracle.js';
 import { calm, drawProfile, type Focus, type Profile } from './profile.js';
 import { type RunOptions, Timeline } from './timeline.js';
