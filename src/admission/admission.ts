@@ -9,7 +9,7 @@ import type { Task, TurnScheduler } from './turn-scheduler.js';
  */
 export const MAX_WEIGHT = 16_000;
 /** The maximum weight that may be queued ahead of a new request. */
-const MAX_BACKLOG = 32_000;
+const MAX_BACKLOG = 3 * MAX_WEIGHT;
 
 /**
  * For each kind of request, the maximum total weight of the requests that run concurrently. Each
@@ -192,6 +192,12 @@ class Lane {
   readonly #waiters = new Map<number, Waiter>();
   /** The estimated mean weight of the requests in the queue. */
   #meanWeight = 1;
+  /**
+   * The number of requests that have overtaken the queue by using the reserve (RESERVE_FACTOR). As
+   * many queued requests may use the reserve too. Otherwise a client that opens a connection for
+   * each request could keep the lane above its normal limit, and the queue would never advance.
+   */
+  #overtakes = 0;
   #lastId = 0;
   #isDrainScheduled = false;
   /**
@@ -225,7 +231,9 @@ class Lane {
     if (isProbeLate && this.#window === Infinity) {
       this.#window = Math.max(MIN_WINDOW, this.#inFlight);
     }
-    return this.#canStart(owner) ? this.#begin(owner, weight, now) : null;
+    if (!this.#canStart(owner)) return null;
+    if (this.#overtakes < this.#waiters.size) this.#overtakes++;
+    return this.#begin(owner, weight, now);
   }
 
   /**
@@ -382,7 +390,10 @@ class Lane {
 
   readonly #drain: Task = () => {
     const { clock, scheduler } = this.admission.options;
-    while (this.#hasRoom() && this.#startNext(clock.now())) if (scheduler.isOver) return true;
+    while (this.#hasRoom(this.#overtakes > 0 ? RESERVE_FACTOR : 1)) {
+      if (!this.#startNext(clock.now())) break;
+      if (scheduler.isOver) return true;
+    }
     this.#isDrainScheduled = false;
     return false;
   };
@@ -405,7 +416,8 @@ class Lane {
       } else if (deadline - now < this.#neededMs && this.#waiters.size > 0) {
         fail(this.#refuse(budget.owner, now));
       } else {
-        this.#queue.charge(weight);
+        if (this.#overtakes > 0) this.#overtakes--;
+        this.#queue.charge(weight, MAX_WEIGHT);
         start(this.#begin(budget.owner, weight, now));
       }
       return true;

@@ -2,8 +2,8 @@ import { Fifo } from '../lib/fifo.js';
 import { CallerTree } from './callers.js';
 
 /**
- * The maximum number of rounds that a group must skip to pay for one expensive item. The number is
- * limited because an item can look expensive merely because the process was paused.
+ * By default, a group skips at most this many rounds to pay for one expensive item. If costs are
+ * measured in time, an item can look expensive merely because the process was paused.
  */
 const MAX_ROUNDS = 50;
 /**
@@ -82,11 +82,15 @@ export class FairQueue<T> extends CallerTree {
     return Math.min(this.amount, own * this.parts.size);
   }
 
-  /** Records the cost, in turns, of the item that `shift` returned last. */
-  charge(turns: number): void {
+  /**
+   * Records the cost, in turns, of the item that `shift` returned last.
+   *
+   * @param maxRounds the maximum number of rounds that the item's groups must skip
+   */
+  charge(turns: number, maxRounds = MAX_ROUNDS): void {
     for (let group = this.#current; group; group = group.#current) {
       const cost = group.name === null ? UNAUTHENTICATED_COST * turns : turns;
-      group.#usedTurns += Math.min(cost, MAX_ROUNDS);
+      group.#usedTurns += Math.min(cost, maxRounds);
     }
   }
 

@@ -1,7 +1,7 @@
 // A simulated cluster with the default settings, whose members need time to apply an entry.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { MAX_WEIGHT } from '../../src/admission/admission.js';
+import { MAX_WEIGHT, type Ticket } from '../../src/admission/admission.js';
 import { Owner } from '../../src/admission/callers.js';
 import { CommandKind } from '../../src/kv/commands.js';
 import { promised, type RequestContext } from '../../src/member/api.js';
@@ -23,6 +23,10 @@ const PUT = PutRequest.encode({ key: 'k' });
 const UNLOCK = TxnRequest.encode({ compare: [{ key: 'lock' }], success: [del('lock')] });
 const put: Request = (member, call) =>
   promised((done) => member.propose(CommandKind.put, PUT, call, done));
+function largePut(bytes: number): Request {
+  const request = PutRequest.encode({ key: 'k', value: Buffer.alloc(bytes) });
+  return (member, call) => promised((done) => member.propose(CommandKind.put, request, call, done));
+}
 const unlock: Request = (member, call) =>
   promised((done) => member.txn(TxnRequest.decode(UNLOCK), UNLOCK, call, done));
 const get: Request = (member, call) =>
@@ -194,4 +198,64 @@ test('a request with little time left does not displace one with more', async ()
   await sim.pass(3000);
   const patient = put(member, { budget: { ...MEMBER_BUDGET, owner: BUSY }, remainingMs: 60_000 });
   await sim.finish('the put', Promise.all([patient, flood]));
+});
+
+test('refuses no put in a burst of 1,000 that have 64 KiB each', async () => {
+  const { burst, assertAllOk } = await start(10_000);
+  await assertAllOk(burst(largePut(64 * 1024), 1000));
+});
+
+test('writes whose deadline passes during an election do not block later writes', async () => {
+  const { sim, leader, member, offer, assertAllOk } = await start(10_000);
+  sim.isolate(leader);
+  await sim.until('an election', () => member.consensus.leaderId === null);
+  const late = Array.from({ length: 22 }, (_, connection) => {
+    const budget = { ...MEMBER_BUDGET, owner: new Owner('', '10.0.0.2', connection) };
+    return largePut(1024 * 1024)(member, { budget, remainingMs: 0 }).catch(() => 'failed');
+  });
+  await assertAllOk(offer(put, 50, 1));
+  assert.deepEqual(new Set(await sim.finish('the puts', Promise.all(late))), new Set(['failed']));
+});
+
+/** Fills a lane with requests that run until the test ends them, and records who starts. */
+async function occupy(kind: 'longLists' | 'writes') {
+  const { sim, member } = await start(300);
+  const { clock } = Member.inspect(member).context;
+  const running: Ticket[] = [];
+  const started: unknown[] = [];
+  const enter = (owner: Owner, weight = 1): void => {
+    const call = { budget: { ...MEMBER_BUDGET, owner } };
+    const onStart = (ticket: Ticket): void => {
+      running.push(ticket);
+      started.push(owner.user);
+    };
+    member.admission.lanes[kind].enter(call, weight, clock.now(), onStart, assert.ifError);
+  };
+  const endOldest = async (): Promise<void> => {
+    running.shift()!.leave(true);
+    await sim.pass(1);
+  };
+  return { enter, endOldest, started };
+}
+
+test('a user who opens a connection for each request does not starve a queued user', async () => {
+  const { enter, endOldest, started } = await occupy('longLists');
+  const enterAnew = () => enter(new Owner('flood', '10.0.0.2', started.length));
+  for (let count = 0; count < 4; count++) enterAnew();
+  enter(new Owner('queued', '10.0.0.1', 1));
+  for (let count = 0; count < 2; count++) {
+    await endOldest();
+    enterAnew();
+  }
+  assert.ok(started.includes('queued'), started.join());
+});
+
+test('users share a lane by the weight of their requests', async () => {
+  const { enter, endOldest, started } = await occupy('writes');
+  enter(BUSY, 2 * MAX_WEIGHT);
+  for (let count = 0; count < 10; count++) enter(new Owner('large', '10.0.0.1', 1), 1000);
+  for (let count = 0; count < 10_000; count++) enter(new Owner('small', '10.0.0.1', 1));
+  await endOldest();
+  const large = started.slice(0, 4000).filter((user) => user === 'large').length;
+  assert.equal(large, 4);
 });

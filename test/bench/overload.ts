@@ -66,7 +66,6 @@ export async function measureSpike(contestant: Contestant, spike: string, second
     );
     await sleep(DEADLINE_MS);
     const elections = (await term()) - termBefore;
-    if (elections > 0) for (const { log } of cluster.members) console.error(log);
 
     const failedPercent = ({ sent, inTime }: Counts) => 100 * (1 - inTime / sent);
     const figures = {

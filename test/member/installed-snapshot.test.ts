@@ -5,6 +5,8 @@ import { Member } from '../../src/member/member.js';
 import { KeySpace } from '../../src/member/member-disk.js';
 import { PutRequest } from '../../src/rpc/generated/etcdserverpb.js';
 import { Member as MemberMessage } from '../../src/rpc/generated/raftkv.store.js';
+import { type CallBudget, MEMBER_BUDGET } from '../../src/rpc/handlers.js';
+import { rangeOf } from '../kv/support.js';
 import { settle } from '../manual-clock.js';
 import { campaign } from '../raft/support/node-control.js';
 import { until } from '../until.js';
@@ -90,6 +92,27 @@ test('a watch that needs history during the installation of a snapshot waits for
     () => listener.received.length === 2 || listener.failure !== null,
   );
   assert.deepEqual([listener.take(), listener.failure, failures], ['2+a 3+b', null, []]);
+});
+
+test('a read that is cancelled during the installation of a snapshot is not executed', async (t) => {
+  const leader = await leaderWithKeys(t);
+  const { member } = await (await memberHome(t, CLUSTER)).start(peers(), LONG_ELECTION_TIMEOUT);
+  const revisions: unknown[] = [];
+  const get = (budget: CallBudget) =>
+    member.range(rangeOf({ key: 'b', serializable: true }), { budget }, (error, result) =>
+      revisions.push(error ?? result?.revision),
+    );
+  const loading = t.mock.method(KeySpace.prototype, 'loadSnapshot', function (this: KeySpace) {
+    const abandoned = { ...MEMBER_BUDGET };
+    get(abandoned);
+    get(MEMBER_BUDGET);
+    abandoned.isCancelled = true;
+    loading.mock.restore();
+    return this.loadSnapshot();
+  });
+  await install(leader, member);
+  await until('a read is answered', () => revisions.length > 0);
+  assert.deepEqual(revisions, [3]);
 });
 
 test('does not forward a write again that an installed snapshot contains', async (t) => {

@@ -97,7 +97,12 @@ export class Applier implements StateMachine {
    * snapshot is installed, nothing can be read, flushed or compacted.
    */
   get isInstalling(): boolean {
-    return this.#waitingReads !== null || this.isDamaged;
+    return this.isHoldingReads || this.isDamaged;
+  }
+
+  /** Whether `read` would postpone a read. */
+  get isHoldingReads(): boolean {
+    return this.#waitingReads !== null;
   }
 
   get isDamaged(): boolean {
@@ -330,8 +335,8 @@ export class Applier implements StateMachine {
       this.keySpace.kv = installed;
       this.keySpace.damage = null;
       this.watches.onInstalled(installed);
-      // Revoke all tokens, because a snapshot replaces log entries that this member never applies,
-      // and those entries may have revoked any token.
+      // A snapshot makes this member skip log entries, and any of those entries may have revoked a
+      // token. The member cannot tell which tokens are affected, so revoke them all.
       installed.auth.listener?.onTokensRevoked(null);
       installed.auth.listener?.onChanged();
     } finally {

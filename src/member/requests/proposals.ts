@@ -12,7 +12,7 @@ const EMPTY_RESULT: KvResult = { revision: 0, body: Buffer.alloc(0) };
 interface Pending {
   readonly done: Done<KvResult>;
   /** The clock reading (ms) at which the proposal times out. */
-  readonly deadline: number;
+  deadline: number;
   /**
    * The term in which the command was proposed. If the proposal times out in a later term, the
    * error says that the leader failed.
@@ -85,14 +85,18 @@ export class PendingProposals {
 
   /**
    * Called with the result of sending the proposal to the leader. The result says that the proposal
-   * was appended, that it was rejected, or that its fate is unknown.
+   * was appended, was rejected or has expired, or that its fate is unknown.
    */
   onAppendResult(sequence: number, outcome: ProposalOutcome): void {
     const pending = this.#pending.get(sequence);
     if (!pending) return;
     if (outcome.kind === 'refused') {
       this.#end(sequence, pending, refusal(outcome.error));
-    } else if (outcome.kind === 'appended' || outcome.kind === 'unknown') {
+    } else if (outcome.kind === 'expired') {
+      // The proposal will never be sent. Let the next call of `expire` fail it, so that it does not
+      // keep its place in admission control until the request timeout.
+      pending.deadline = -Infinity;
+    } else {
       if (outcome.kind === 'appended') pending.resend = null;
       pending.sentTerm = outcome.term;
       this.#retryOrFailIfLost(sequence, pending);

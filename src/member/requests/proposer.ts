@@ -86,8 +86,8 @@ export class Proposer {
     // `root`. Other members accept such a change only if it names the user who makes it
     // (`admitForwardedCommand`).
     const caller = kind === CommandKind.auth && call.caller === TRUSTED ? AS_ROOT : call.caller;
-    // Read the auth revision before the write waits for admission, so that the write is rejected if
-    // users or roles change in the meantime.
+    // Read the auth revision before the write waits for admission. If users or roles change during
+    // the wait, the command then carries an old auth revision, and the state machine rejects it.
     const credentials = caller ? withRevision(this.context.kv().auth, caller) : null;
     const now = clock.now();
     const start = (ticket: Ticket): void => {
@@ -130,7 +130,7 @@ export class Proposer {
     const now = clock.now();
     const sendBefore = Math.min(deadline, now + (call.remainingMs ?? Infinity));
     const send = (sentAt = clock.now()): void => {
-      if (sentAt >= sendBefore) return;
+      if (sentAt >= sendBefore) return pending.onAppendResult(sequence, { kind: 'expired' });
       call.logIndex = Infinity;
       this.node.propose(payload, sendBefore, (outcome) => {
         if (outcome.kind === 'appended') call.logIndex = outcome.index;

@@ -152,7 +152,7 @@ export class Queries {
 
   constructor(
     private readonly context: MemberContext,
-    private readonly applier: Pick<Applier, 'read'>,
+    private readonly applier: Pick<Applier, 'read' | 'isHoldingReads'>,
     private readonly barrier: ReadBarrier,
     private readonly durations: RequestDurations,
   ) {}
@@ -244,9 +244,9 @@ export class Queries {
   }
 
   /**
-   * Waits until the read can be served linearizably, and then calls `onEnd`. If there is no leader,
-   * the wait takes seconds, and a cancelled request must not stay in memory that long. So if the
-   * call is cancelled, `onEnd` is called early, with `undefined` as its argument.
+   * Waits until the read can be served linearizably, and then calls `onEnd`. If the call is
+   * cancelled, `onEnd` is called early, with `undefined` as its argument. Otherwise the cancelled
+   * request would stay in memory until the wait ends, which takes seconds if there is no leader.
    */
   #confirm(call: RequestContext, now: number, onEnd: OnConfirmed): void {
     const isRevoked = call.caller?.isRevoked;
@@ -307,6 +307,12 @@ export class Queries {
   ): void {
     const { budget = MEMBER_BUDGET } = call;
     if (budget.isCancelled) return;
+    if (this.applier.isHoldingReads) {
+      // Many reads can arrive while a snapshot is installed. Free those that are cancelled
+      // meanwhile, and pass the others through the scheduler again afterwards.
+      const retry = budget.untilCancelled(() => this.#begin(call, workClass, done, open));
+      return this.applier.read(retry);
+    }
     if (!budget.hasRoom(0)) return budget.whenRoom(() => this.#begin(call, workClass, done, open));
     this.applier.read((kv) => {
       const read = opened(open, kv, done);
