@@ -63,8 +63,8 @@ export class AuditLog {
   /** @throws AuditFileError when the file cannot be opened */
   static async open(options: AuditLogOptions): Promise<AuditLog> {
     try {
-      // Check that the file can be opened before passing it to pino. If pino fails to open a file,
-      // it throws when the process exits.
+      // Check that the file can be opened before passing it to pino. Otherwise, if pino failed to
+      // open the file, it would throw an exception later, when the process exits.
       const file = await open(options.path, 'a', 0o600);
       const { size } = await file.stat();
       await file.close();
@@ -84,7 +84,7 @@ export class AuditLog {
     const time = new Date().toISOString();
     const line = `${JSON.stringify({ time, member: this.options.member, ...entry })}\n`;
     this.#file.write(line);
-    this.#fileBytes += line.length;
+    this.#fileBytes += Buffer.byteLength(line);
     if (this.#fileBytes > (this.options.maxFileBytes ?? MAX_FILE_BYTES)) void this.#rotate();
   };
 

@@ -76,6 +76,13 @@ test('rotates a large file and keeps five old ones', async () => {
   assert.ok(!existsSync(`${path}.6`));
 });
 
+test('measures the size of the file in bytes, not in characters', async () => {
+  const { path, log } = await auditLog(200);
+  log.record({ key: '鍵'.repeat(100) });
+  await until('the file is rotated', () => existsSync(`${path}.1`));
+  await log.close();
+});
+
 test('fails at the start and names the file when it cannot be written', async () => {
   const options = {
     path: join(folder, 'no', 'such.log'),
