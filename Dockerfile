@@ -1,4 +1,5 @@
-# Runs one raftkv member. The first stage builds the program; the image contains neither compiler nor sources.
+# Runs one raftkv member. The first stage builds the program, so the final image contains neither
+# the compiler nor the sources.
 
 FROM node:24-bookworm-slim AS build
 WORKDIR /src
@@ -9,8 +10,9 @@ COPY proto proto
 COPY src src
 # For `raftkv --version`. `npm run image` sets it; otherwise the commit is unknown.
 ARG SOURCE_COMMIT
-# The optional peers become required, so that they stay: the AWS SDK for buckets, and koffi because
-# Podman under systemd sets NOTIFY_SOCKET.
+# Deleting peerDependenciesMeta makes the optional peer dependencies required, so `npm prune` keeps
+# them. The image needs the AWS SDK for S3 backups, and koffi to notify systemd when Podman sets
+# NOTIFY_SOCKET.
 RUN npm run build && npm pkg delete devDependencies peerDependenciesMeta && npm prune --ignore-scripts
 
 FROM node:24-bookworm-slim
@@ -32,17 +34,19 @@ COPY bin bin
 COPY proto proto
 RUN ln -s /opt/raftkv/bin/raftkv /usr/local/bin/raftkv \
     && install -d -o node -g node -m 0700 /var/lib/raftkv /run/raftkv /backups dist/program/cache
-# The first runs store the compiled program for their user.
+# Run the server and a few commands once to fill the compile cache in dist/program/cache. The cache
+# is per user, so switch to the runtime user first.
 USER node
 RUN export RAFTKV_DATA_DIR=/tmp/member; node bin/raftkv server & \
     until node bin/raftkv endpoint health; do sleep 1; kill -0 $! || exit 1; done \
     && node bin/raftkv put key value && node bin/raftkv get key && kill $! && wait $! && rm -r /tmp/member
 # Commands such as `raftkv snapshot save backup.db` need a directory in which they can write.
-# The chart mounts this one, because its root file system is read-only.
+# The Helm chart makes the root file system read-only, but mounts a writable volume at /tmp.
 WORKDIR /tmp
 VOLUME /var/lib/raftkv
 EXPOSE 2379 2380
-# Checks this member only. It needs no quorum, so members become healthy one by one while a cluster starts.
+# Checks this member only. It needs no quorum, so members become healthy one by one while a cluster
+# starts.
 HEALTHCHECK --interval=5s --timeout=3s --start-period=20s --retries=3 \
     CMD ["node", "/opt/raftkv/dist/program/healthcheck.js"]
 STOPSIGNAL SIGTERM

@@ -21,23 +21,24 @@ x-member: &member
   environment:
     RAFTKV_JOIN: raftkv1:2380,raftkv2:2380,raftkv3:2380
     RAFTKV_PEER_SECRET_FILE: /run/raftkv/peer-secret
-    # Set these in the file .env for backups, and for a cluster that returns from them by itself:
-    # /backups, which is a volume, or s3://BUCKET/PREFIX/. See docs/how-to/compose.md.
+    # To enable backups and automatic restore, set these variables in the file .env. BACKUP_DIR is
+    # either /backups, which is a volume, or s3://BUCKET/PREFIX/. See docs/how-to/compose.md.
     RAFTKV_BACKUP_DIR: ${BACKUP_DIR:-}
     RAFTKV_BACKUP_INTERVAL: ${BACKUP_INTERVAL:-}
     RAFTKV_BACKUP_RETENTION: ${BACKUP_RETENTION:-}
     RAFTKV_RESTORE_FROM: ${RESTORE_FROM:-}
     RAFTKV_LOST_CLUSTER: ${LOST_CLUSTER:-}
-    # With other names, so that the keys in your shell do not get into the containers.
+    # These are read from S3_* variables, so that any AWS_* credentials in your shell do not leak
+    # into the containers.
     AWS_ACCESS_KEY_ID: ${S3_ACCESS_KEY_ID:-}
     AWS_SECRET_ACCESS_KEY: ${S3_SECRET_ACCESS_KEY:-}
     AWS_REGION: ${S3_REGION:-}
     AWS_ENDPOINT_URL: ${S3_ENDPOINT_URL:-}
     # For commands that run inside a container.
     RAFTKV_ENDPOINTS: http://raftkv1:2379,http://raftkv2:2379,http://raftkv3:2379
-  # The members authenticate and encrypt with the secret in a shared volume. The first one that
-  # starts creates it: `ln` does not replace the file of another member.
-  # They advertise their host names, because Docker may give a container another address.
+  # The members authenticate each other and encrypt their traffic with a secret in a shared volume.
+  # The first member to start creates the secret. If several start at once, only one `ln` succeeds.
+  # Members advertise their host names, because a container's IP address can change.
   entrypoint:
     - sh
     - -c
@@ -54,7 +55,7 @@ x-member: &member
       exec raftkv server --name "$$host" \
         --initial-advertise-peer-urls "$$scheme://$$host:2380" \
         --advertise-client-urls "$$scheme://$$host:2379"
-  # With this, `up --wait` returns when all members serve and vote.
+  # This check makes `up --wait` return only when all members are serving and have become voters.
   healthcheck:
     test: [CMD, node, /opt/raftkv/dist/program/healthcheck.js, /readyz]
     timeout: 10s

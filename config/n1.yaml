@@ -1,4 +1,5 @@
-# Member n1 of three on one machine. Start each member in its own terminal, from the root of the repository:
+# Member n1 of three on one machine. Start each member in its own terminal, from the root of the
+# repository:
 #
 #   bin/raftkv server --config-file config/n1.yaml
 #   bin/raftkv server --config-file config/n2.yaml

@@ -1,7 +1,7 @@
 /*
  * Several writers increment one key without a lock. Each writes only if the key has not changed
- * since it was read. Start a cluster with `npm start`, then in a second terminal: npx tsx
- * examples/counter.ts
+ * since it was read. Start a cluster with `npm start`.
+ * Then run in a second terminal: npx tsx examples/counter.ts
  */
 import { compare, opPut, RemoteClient } from 'raftkv/etcd';
 

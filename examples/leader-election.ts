@@ -1,7 +1,7 @@
 /*
  * Two candidates compete for leadership. The first leader works and resigns, then the other one
- * leads, with a higher token. An observer prints each leader. Run it: npx tsx
- * examples/leader-election.ts
+ * leads, with a higher fencing token. An observer prints each leader.
+ * Run it: npx tsx examples/leader-election.ts
  */
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';

@@ -1,7 +1,7 @@
 /*
- * Three workers compete for a lock. Each sends the fencing token of the lock with its writes. So a
- * worker that has lost the lock without noticing cannot overwrite the data of a later owner. Run
- * it: npx tsx examples/lock.ts
+ * Three workers compete for a lock. Each sends the lock's fencing token with its writes, so a
+ * worker that has lost the lock without noticing cannot overwrite the data of a later owner.
+ * Run it: npx tsx examples/lock.ts
  */
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -14,7 +14,7 @@ const node = await startNode({ name: 'example', dataDir });
 await node.ready();
 const coordinator = node.coordinator();
 
-/** An external database that rejects writes with an older token than the newest one. */
+/** An external database that rejects a write if it has already seen a newer token. */
 const database = {
   rows: [] as string[],
   newestToken: 0,

@@ -32,8 +32,8 @@ const balancing = (async () => {
       instances.delete(event.key);
       gone.add(event.key);
     } else if (event.type === 'resync') {
-      instances.clear();
-    } // a new snapshot follows
+      instances.clear(); // the watch now delivers all current keys again
+    }
     console.log(`${event.type.padEnd(6)} -> ${[...instances.values()].join(', ') || 'none'}`);
     if (gone.size === 2) return;
   }

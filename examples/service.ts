@@ -1,6 +1,7 @@
 /*
- * A Fastify service with several replicas that need no other server to coordinate: a scheduled job
- * runs on one of them, they share the tenants, and all have the same feature flags. Run three:
+ * A Fastify service whose replicas coordinate without a separate server. A scheduled job runs on
+ * one replica at a time, the tenants are divided among the replicas, and all replicas see the same
+ * feature flags. To run three replicas:
  *
  *   export PEERS=127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003
  *   PORT=3001 PEER_URL=http://127.0.0.1:7001 npx tsx examples/service.ts &
@@ -23,8 +24,8 @@ const { SCHEDULE = '* * * * *', REPORT_MS = 20_000, TENANTS = 'a,b,c,d,e,f' } = 
 
 const app = Fastify({ logger: true });
 
-// Without dataDir, the files are in TMPDIR. A replica goes on with them after a crash, and deletes
-// them when it has left the cluster. In Kubernetes, mount an emptyDir volume at /tmp.
+// Without dataDir, the member's files are in TMPDIR. A replica reuses them after a crash, and
+// deletes them when it has left the cluster. In Kubernetes, mount an emptyDir volume at /tmp.
 const node = await startNode({
   cluster: { discover: PEERS.split(','), secret: PEER_SECRET },
   ...(PEER_URL && { listenPeerUrls: [PEER_URL] }),
@@ -47,9 +48,9 @@ app.put<{ Params: { name: string }; Body: boolean }>(
   ({ params, body }) => storedFlags.put(params.name, body),
 );
 
-// One replica runs each tick, one tick at a time, and also those that an outage has missed. If an
-// attempt throws, hangs, crashes or is interrupted by a deploy, the tick runs again. Failures go to
-// the logger.
+// Each tick runs on one replica, and only one tick runs at a time. Ticks that were missed during an
+// outage run later. If an attempt throws, hangs, crashes or is interrupted by a deploy, the tick
+// runs again. Failures go to the logger.
 const cron = new Cron(SCHEDULE, { timezone: 'UTC' });
 const reports = coordinator.job('reports', (after) => cron.nextRun(after), sendReport, {
   timeoutMs: 5 * 60_000,
@@ -63,11 +64,11 @@ async function sendReport({ tick, signal }: JobRun): Promise<void> {
     app.log.info({ tick }, 'sent the report');
   } catch (error) {
     app.log.info({ tick }, 'interrupted the report');
-    throw error; // only work that returns counts as done
+    throw error; // returning normally would mark the tick as done
   }
 }
 
-// Each tenant is assigned to one replica, and moves to another only after this work has ended.
+// Each tenant is assigned to one replica, and moves to another only after serveTenant has returned.
 const tenants = coordinator.assign('tenants', TENANTS.split(','), serveTenant);
 
 async function serveTenant({ item: tenant, signal, token }: AssignedItem): Promise<void> {

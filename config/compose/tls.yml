@@ -1,7 +1,7 @@
 # Adds TLS to docker-compose.yml, for a new cluster. Clients then need a certificate.
 #
 #   raftkv certs create raftkv1 raftkv2 raftkv3 --clients root
-#   sudo chown 1000 certs/raftkv?/tls.key      the user of the containers
+#   sudo chown 1000 certs/raftkv?/tls.key      # the containers run as user 1000
 #   docker compose -f docker-compose.yml -f config/compose/tls.yml up --build --wait
 
 x-tls: &tls

@@ -1,7 +1,7 @@
 # The values of the chart, with their defaults. docs/how-to/kubernetes.md explains how to use them.
 # Those marked with (tpl) may contain templates, such as '{{ .Release.Name }}-tls'.
 
-# For `condition: raftkv.enabled` in a parent chart. false: the chart creates nothing.
+# If false, the chart creates nothing. Use it with `condition: raftkv.enabled` in a parent chart.
 enabled: true
 
 # Shared with a parent chart.
@@ -13,8 +13,9 @@ global:
   # For volumes without a className.
   defaultStorageClass: ''
 
-# The objects are called RELEASE-NAME, where NAME is that of the chart or its alias, or RELEASE if
-# that contains NAME. Set these at the installation: with other names, the pods get new volumes.
+# The objects are named RELEASE-NAME, where NAME is the chart's name or alias. If RELEASE already
+# contains NAME, they are named just RELEASE. Set these values only at installation, because renamed
+# pods get new, empty volumes.
 nameOverride: ''
 fullnameOverride: ''
 namespaceOverride: ''
@@ -50,7 +51,7 @@ options: {}
 
 # A volume for each pod. Kubernetes does not let you change these values after the installation.
 storage:
-  # false: the data of a member ends with its pod, and a pod that stops leaves the cluster.
+  # If false, a member's data is deleted with its pod, and a pod that stops leaves the cluster.
   enabled: true
   size: 8Gi
   # Empty: the default storage class. Choose one with fast fsync.
@@ -59,8 +60,9 @@ storage:
   annotations: {}
 
 auth:
-  # Name of a secret with the password of the user root (tpl). A cluster that never had users
-  # creates root and enables authentication. Empty: whoever reaches the cluster may do anything.
+  # Name of a secret with the password of the root user (tpl). If the cluster has never had users,
+  # it creates root and enables authentication. Empty: anyone who can reach the cluster has full
+  # access.
   existingSecret: ''
   existingSecretPasswordKey: password
 
@@ -81,12 +83,12 @@ tls:
 # for peers. The lists have the form of `from` in a NetworkPolicy (tpl).
 networkPolicy:
   enabled: true
-  # Who reaches the port for clients. Default: the pods of the same namespace.
+  # Who may connect to the client port. Default: the pods of the same namespace.
   clients:
     - podSelector: {}
-  # true: everybody does, also from outside of Kubernetes.
+  # If true, anyone may connect to the client port, even from outside Kubernetes.
   allowExternal: false
-  # Who reaches health checks and metrics. Empty: everybody.
+  # Who may connect to the port for health checks and metrics. Empty: anyone.
   metrics: []
   # Further entries of `ingress`, such as for a sidecar.
   extraIngress: []
@@ -117,19 +119,21 @@ service:
 # The account of the members.
 serviceAccount:
   create: true
-  # Empty: the name of the StatefulSet, or without `create` the default account.
+  # Empty: the name of the StatefulSet or, if `create` is false, the default account.
   name: ''
   # Such as eks.amazonaws.com/role-arn, for a role that may use the bucket.
   annotations: {}
   automountServiceAccountToken: false
 
-# Scheduled backups, to a bucket or else to a volume at /backups. A lost cluster returns from them.
+# Scheduled backups, to a bucket or to a volume at /backups. A cluster that has lost all its data
+# restores the newest backup automatically.
 backups:
   enabled: false
   interval: 24h
   # Number of backups to keep. 0: all.
   retention: 7
-  # s3://BUCKET/PREFIX/, with the values in `s3`. Empty: a volume, with the following values.
+  # s3://BUCKET/PREFIX/, which is accessed with the settings in `s3`. Empty: backups go to a volume,
+  # which the following values configure.
   url: ''
   # Name of a claim that all pods can mount (ReadWriteMany) (tpl). Empty: a volume for each pod,
   # which Kubernetes lets you add only at the installation.
@@ -141,8 +145,9 @@ backups:
     # Name of a secret whose key `key` is a file from age-keygen (tpl). Empty: no encryption.
     existingSecret: ''
 
-# When no pod has data, the cluster returns from its newest backup. This value chooses another: a
-# file in /backups, an s3:// URL of a file or a prefix, or `none` to begin empty. Remove it later.
+# When no pod has data, the cluster restores its newest backup. Set this value to restore something
+# else: a file in /backups, or the s3:// URL of a file or prefix. `none` starts an empty cluster.
+# Remove the value after the restore.
 restoreFrom: ''
 
 # The store for s3:// URLs.
@@ -155,13 +160,14 @@ s3:
   # Such as https://s3.example.com. Empty: Amazon.
   endpoint: ''
 
-# With OnDelete, the updater replaces the pods. With RollingUpdate, Kubernetes does: it checks no
-# configuration, and stops a pod also while another one is down.
+# With OnDelete, the updater replaces the pods. With RollingUpdate, Kubernetes replaces them, but it
+# does not check the configuration first, and it stops a pod even while another one is down.
 updateStrategy:
   type: OnDelete
 
-# A further pod, which checks a new configuration and then replaces one pod after the other, while
-# the others are ready. It may read the StatefulSet, delete its pods, and fill in the peer secret.
+# The updater is an extra pod that checks a new configuration and then replaces one pod at a time,
+# while the others are ready. It has permission to read the StatefulSet, delete its pods, and write
+# the peer secret.
 updater:
   # false: set peerSecret.existingSecret, and delete the pods yourself after each change.
   enabled: true
@@ -170,7 +176,7 @@ updater:
     limits: { memory: 512Mi }
   podAnnotations: {}
 
-# Limits how many pods a drain of nodes and the updater evict at the same time.
+# Limits how many pods can be evicted at the same time, by node drains or by the updater.
 disruptionBudget:
   enabled: true
   # Less than half of `voters`, or 1.
@@ -204,14 +210,14 @@ zone:
 # failure of that node can then stop the cluster. affinity.podAntiAffinity takes precedence.
 antiAffinity: required
 
-# An entry without a labelSelector selects the members (tpl). With DoNotSchedule, a pod rather waits
-# than shares a zone, and never runs on a node without the label.
+# An entry without a labelSelector selects the members (tpl). With DoNotSchedule, a pod stays
+# pending rather than unbalance the zones, and never runs on a node without the zone label.
 topologySpreadConstraints:
   - topologyKey: topology.kubernetes.io/zone
     maxSkew: 1
     whenUnsatisfiable: ScheduleAnyway
 
-# Empty: 20 s more than options.shutdown-grace, which is the least that a member needs.
+# Empty: options.shutdown-grace plus 20 s. The chart rejects a shorter period.
 terminationGracePeriodSeconds: null
 
 # These go into the pods of the members as they are.
@@ -231,7 +237,8 @@ livenessProbe:
   periodSeconds: 10
   timeoutSeconds: 5
   failureThreshold: 6
-# First succeeds when the member has caught up and has the vote that it is due.
+# First succeeds when the member has caught up and, if the cluster needs it as a voter, has been
+# promoted.
 readinessProbe:
   httpGet: { path: /readyz, port: metrics }
   periodSeconds: 2

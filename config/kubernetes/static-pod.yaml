@@ -1,5 +1,7 @@
-# The static pod that kubeadm 1.37 writes with the patch in the folder kubeadm, for the node `control-plane` with the address 192.0.2.2.
-# Without kubeadm: replace both, set `image`, create the certificates, and copy this file to /etc/kubernetes/manifests.
+# The static pod that kubeadm 1.37 writes with the patch in the folder kubeadm, for the node
+# `control-plane` with the address 192.0.2.2. To use it without kubeadm, replace the node name and
+# the address, set `image`, create the certificates, and copy this file to
+# /etc/kubernetes/manifests.
 
 apiVersion: v1
 kind: Pod

@@ -10,8 +10,8 @@ import { formatId, formatPaddedId } from '../lib/ids.js';
 import type { EtcdBackup } from './format/reader.js';
 
 /**
- * The maximum number of timelines that a backup's name lists as `after`. The limit is needed
- * because a file name can have at most 255 bytes.
+ * The maximum number of superseded timelines (`BackupName.after`) that a backup's name lists. The
+ * limit is needed because a file name can have at most 255 bytes.
  */
 const MAX_NAMED_TIMELINES = 4;
 
@@ -200,8 +200,8 @@ export function lastBackups<T extends BackupName>(backups: readonly T[]): T[] {
 }
 
 /**
- * Returns the timelines that the next backup of the current timeline (`timelineId`) will list as
- * `after`:
+ * Returns the timelines that the name of the next backup lists as superseded (`BackupName.after`).
+ * The backup belongs to the current timeline, `timelineId`. The result contains:
  * - the parent of the current timeline,
  * - every timeline whose backups claim to supersede the current timeline (if two timelines list
  *   each other, neither is superseded), and

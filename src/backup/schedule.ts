@@ -76,8 +76,8 @@ export interface BackupMember {
  * elections do not change the schedule. If two members do write at the same time, both backups are
  * valid.
  *
- * Each member measures the interval with its own monotonic clock, from the time at which a backup
- * appeared.
+ * Each member measures the interval with its own monotonic clock, starting from its estimate of
+ * when the latest backup began (see `#estimateStart`).
  */
 export class ScheduledBackups {
   /** src/metrics/metrics.ts exports these values as metrics. */
@@ -142,7 +142,7 @@ export class ScheduledBackups {
     void this.#run();
   }
 
-  /** Cancels a running backup. */
+  /** Ends the schedule. If a backup is in progress, cancels it and waits until it has ended. */
   async stop(): Promise<void> {
     this.#stopping.abort();
     await this.#running;
@@ -235,9 +235,9 @@ export class ScheduledBackups {
       const err = asError(thrown);
       this.counts.failed++;
       this.#error = { text: err.message, at: clock.now() };
-      // Do not mark the backups as failing if the only cause is that there is no leader. The mark
-      // would last until the next attempt, even if a leader were elected before then. Besides,
-      // `raftkv status` already reports a missing leader.
+      // A missing leader does not set `#isFailing`. The flag would stay set until the next backup
+      // attempt, even if a leader were elected before then. Besides, `raftkv status` already
+      // reports a missing leader.
       this.#isFailing ||= err.message !== NO_LEADER;
       logger.error({ err, directory: this.plan.directory }, 'backup failed, retrying later');
       return Infinity;
@@ -320,9 +320,10 @@ export class ScheduledBackups {
 
   async #write(store: BackupStore, stored: readonly ScheduledBackup[]): Promise<ScheduledBackup> {
     const { clock, wallClock, logger } = this.ports;
-    // Use the time of the last listing as the start time, because `#estimateStart` assigns the same
-    // time to a backup that another member begins at this moment. Both members then see equal start
-    // times, and choose the latest backup by member name.
+    // Two members may begin a backup at the same moment. They must agree on which backup is the
+    // latest, because the member that wrote it writes the next one. `#estimateStart` will date the
+    // other member's backup to this member's last listing, so give this backup the same start time.
+    // Both members then see a tie, which `#list` breaks by member name.
     const begunAt = this.#listed.at;
     const time = wallClock();
     await this.#requireCurrentData();

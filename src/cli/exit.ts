@@ -37,11 +37,12 @@ export function releaseOutputFilesAtExit(): void {
  * a disk write may hang in that pool. Writing a log message can also block the main thread.
  */
 export function startExitWatchdog(): void {
-  // `cat` reads from a pipe that the server holds open, so `cat` ends when the server exits. If the
-  // `timeout` command is not installed, the watchdog does nothing.
+  // `cat` reads from a pipe that the server holds open, so `cat` ends when the server exits. If
+  // `cat` times out instead, the script kills the server. If the `timeout` command is not
+  // installed, the watchdog does nothing.
   //
-  // The watchdog inherits LevelDB's open files, and must release them soon after the server exits.
-  // It is a shell script because a shell exits within milliseconds.
+  // The watchdog inherits LevelDB's file descriptors, and keeps those files open until it exits. It
+  // must therefore exit right after the server. A shell script does so within milliseconds.
   const script =
     `timeout ${EXIT_TIMEOUT_MS / 1000} cat; ` +
     `case $? in 124 | 143) kill -KILL ${process.pid} ;; esac`;

@@ -1,7 +1,4 @@
-/**
- * The exit codes. They are the same as in etcdctl, except that raftkv adds `degraded` and
- * `lockLost`.
- */
+/** The exit codes. They mean the same as in etcdctl, except for `degraded` and `lockLost`. */
 export const ExitCode = {
   ok: 0,
   error: 1,

@@ -155,9 +155,9 @@ async function serve(
     aborted.abort();
   };
   let server: Server;
-  // Logs that the member is ready, and notifies systemd. The process may replace its member, for
-  // example to rejoin the cluster. This function then runs again, because the previous member may
-  // never have become ready.
+  // Logs that the member is ready, and notifies systemd. The process may stop its member and start
+  // a new one, for example to rejoin the cluster. This function then runs again for the new member,
+  // because the previous one may never have become ready.
   const reportReady = (): void =>
     void server.ready.then(() => {
       const { term, leaderId } = server.member.status();
@@ -243,8 +243,8 @@ function systemdNotifier(logger: Logger): () => void {
 }
 
 /**
- * Sets V8's garbage collection flags (see docs/decisions/0014). Called after the member has
- * started, because V8 ignores the compile cache once a flag has changed.
+ * Sets V8's garbage collection flags (see docs/decisions/0014). Call it only after the member has
+ * started. V8 ignores the compile cache once a flag has changed, which would slow down the start.
  */
 function tuneGarbageCollector(): void {
   // If many requests are in flight during a garbage collection, V8 concludes that request objects

@@ -16,14 +16,14 @@ import { toGrpcTarget } from './grpc-resolver.js';
 import { createTlsSource, type TlsOptions } from './tls-options.js';
 
 /**
- * This is above 5 s because an etcd server closes the connection if a client pings more often than
- * every 5 s.
+ * The interval between keepalive pings. It is above 5 s because an etcd server closes the
+ * connection if a client pings more often than every 5 s.
  */
 const KEEPALIVE_TIME_MS = 5_500;
 const KEEPALIVE_TIMEOUT_MS = 3_000;
 /**
- * `#connectionError` makes a call to find out why connecting failed. This is the timeout of that
- * call, which returns immediately unless this process is stalled.
+ * The timeout of the call that `#connectionError` makes to find out why connecting failed. That
+ * call returns immediately unless this process is stalled.
  */
 const CONNECTION_ERROR_MS = 2_000;
 /** How often a connection attempt checks whether it is still waiting for a DNS lookup. */

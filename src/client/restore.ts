@@ -55,9 +55,9 @@ export interface ClusterRestore {
 }
 
 /**
- * Restores the backup, and resolves to the cluster's new revision. Resolves to null instead if the
- * restored backup turned authentication on, because the last step then returns an authentication
- * error instead of the revision.
+ * Restores the backup, and resolves to the cluster's new revision. Resolves to null if the restore
+ * has succeeded but the revision is unknown. That can happen if the backup has authentication
+ * enabled and this client is not logged in.
  */
 export async function restoreCluster(
   client: Client,
@@ -85,9 +85,10 @@ export async function restoreCluster(
       await send({ step: Step.UPLOAD, offset, data }, STEP_TIMEOUT_MS, signal);
     }
     restore.onFinishing();
-    // USER_EMPTY (not logged in) means that the restore succeeded. The BEGIN step worked without a
-    // login, so authentication has been enabled since then, and only restoring the backup can have
-    // enabled it.
+    // The backup may have authentication enabled. Once it is restored, the cluster rejects a client
+    // that is not logged in, and the last step can fail with USER_EMPTY. Treat that error as
+    // success. It has no other possible cause, because the cluster accepted this client in the
+    // earlier steps and refuses changes to authentication during a restore.
     const response = await send({ step: Step.FINISH }, FINISH_TIMEOUT_MS, signal).catch(
       ignoreReason('USER_EMPTY'),
     );

@@ -93,7 +93,7 @@ export function requireHeapFor(memoryBytes: number): void {
 /**
  * The `threadLimits` function caps the young generation only if at least this much memory is
  * available. With less memory, the default semi-space of Node.js may already be smaller than
- * SEMI_SPACE_MIB.
+ * SEMI_SPACE_MIB, and the cap would then enlarge the young generation.
  */
 const LARGE_MACHINE_BYTES = 4096 * MIB;
 
@@ -122,7 +122,7 @@ function oldGenerationMib(): number {
     Number([...options.matchAll(new RegExp(`--${flag}=(\\d+)`, 'g'))].at(-1)?.[1]);
   const youngMib = 3 * (given('max-semi-space-size') || SEMI_SPACE_MIB);
   const limitMib = getHeapStatistics().heap_size_limit / MIB;
-  // Never exceed V8's actual limit, because an application may have changed NODE_OPTIONS after it
-  // started.
+  // An application may have changed NODE_OPTIONS since it started, so the size in that variable may
+  // not be in effect. Never return more than V8's actual limit.
   return Math.min(given('max-old-space-size') || limitMib - youngMib, limitMib);
 }

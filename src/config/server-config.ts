@@ -310,7 +310,8 @@ function resolveAutoCompaction(values: OptionValues, names: OptionNames): AutoCo
     return { mode, retentionMs };
   }
   throw new ConfigError(
-    `${name}: expected a duration such as 30m or 24h, a number of hours, or 0, found "${text}"`,
+    `${name}: expected a duration such as 30m or 24h (at least ${MIN_RETENTION_MS / 1000}s), ` +
+      `a number of hours, or 0, found "${text}"`,
   );
 }
 

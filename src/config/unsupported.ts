@@ -17,7 +17,7 @@ export const IGNORED: readonly (readonly [flags: string, reason: string])[] = [
   ],
   [
     'compaction-batch-limit compaction-sleep-interval stop-grpc-service-on-defrag',
-    'compaction and defragmentation do not block requests',
+    'raftkv compacts in short steps, and keeps serving requests during a defragmentation',
   ],
   [
     'enable-lease-checkpoint enable-lease-checkpoint-persist',

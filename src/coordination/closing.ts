@@ -64,7 +64,8 @@ export class Closing {
     this.#begun.abort(reason);
     if (this.#held.size > 0 && this.graceMs > 0) await this.#untilReleased();
     this.#ended.abort(reason);
-    // The calls that were just aborted may still have leases to revoke, so let them run first.
+    // The calls that were just aborted may revoke their leases as they clean up. Yield to the event
+    // loop so that these revocations are in `open` before the loop below waits for them.
     await new Promise<void>((resolve) => this.clock.defer(resolve));
     while (this.open.size > 0) await Promise.all([...this.open].map((one) => one.close()));
   }

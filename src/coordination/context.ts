@@ -106,9 +106,8 @@ export interface RecordLease {
   /** The number of times that the lease was chosen for a record. */
   uses: number;
   /**
-   * Revokes the lease. When the coordinator closes, it calls this method for each unused lease that
-   * is still in `recordLeases`. A lease is unused until the request that writes its first record
-   * has been sent.
+   * Revokes the lease. When the coordinator closes, it calls this method for each lease in
+   * `recordLeases` to which it has not yet tried to attach a record.
    */
   close(): Promise<void>;
 }
@@ -209,8 +208,8 @@ export class Operation {
   }
 
   /**
-   * Options for a request that is safe to apply more than once. The client repeats it after any
-   * failure.
+   * Options for a request that is safe to apply more than once. The client retries such a request
+   * even if an earlier attempt may have been applied.
    */
   get repeatable(): CallOptions {
     return { ...this.request, isIdempotent: true };

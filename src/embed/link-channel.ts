@@ -1,8 +1,8 @@
-import { performance } from 'node:perf_hooks';
 /*
  * This file implements the calling side of the protocol between a node and its member. Each client
  * has its own channel, and all channels share one connection.
  */
+import { performance } from 'node:perf_hooks';
 import {
   type Channel,
   type ChannelCall,

@@ -62,8 +62,8 @@ export abstract class Call implements CallContext, SendingCall {
   isOver = false;
   /** The number of received bytes that have not been acknowledged with a WINDOW_UPDATE yet. */
   unacknowledgedBytes = 0;
-  // The fields of RequestProgress. They are declared up front, so that all calls have the same
-  // hidden class in V8.
+  // The fields of RequestProgress. They are declared here instead of being added on first use, so
+  // that all calls have the same hidden class in V8.
   logIndex: number | undefined;
   confirmedAt: number | undefined;
   appliedAt: number | undefined;

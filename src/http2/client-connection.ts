@@ -163,7 +163,7 @@ export class ClientConnection implements CallConnection, MessageHeaders, FrameLi
     return null;
   }
 
-  // Methods of FrameListener, which handle the server's frames
+  // Input from the server
 
   #onChunk(chunk: Buffer): void {
     this.#receivedAt = performance.now();

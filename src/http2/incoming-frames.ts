@@ -50,7 +50,10 @@ export interface FrameListener<H extends Head> {
 }
 
 const GOAWAY_BYTES = 8;
-/** A SETTINGS frame is expensive, because it can change the windows of all open calls. */
+/**
+ * What a frame costs in FloodGuard's token bucket, where most frames cost 1. A SETTINGS frame is
+ * expensive, because it can change the flow control windows of all open calls.
+ */
 const SETTINGS_COST = 300;
 const STREAM_ERROR_COST = 30;
 

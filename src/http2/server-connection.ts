@@ -57,8 +57,9 @@ const LINGER_MS = 1_000;
 /** The memory overhead of each chunk of input that is waiting to be read. */
 const CHUNK_BYTES = 256;
 /**
- * A connection counts as flooding the member if it has opened more than FLOOD_CALLS calls since its
- * input began to queue up, and more than FLOOD_BYTES are still unread.
+ * A connection counts as flooding the member if two conditions hold: it has opened more than
+ * FLOOD_CALLS calls since its input began to queue up, and more than FLOOD_BYTES of that input are
+ * still unread.
  */
 const FLOOD_CALLS = 32;
 const FLOOD_BYTES = 8 * 1024;
@@ -171,9 +172,9 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
     stream.on('close', () => {
       this.#close();
       this.#cancelEarlyCheck?.();
-      // Free the queued input and output first, because cancelling the calls can take many event
-      // loop turns. If the memory budget has evicted this connection, the budget already counts
-      // that memory as free.
+      // If the memory budget has evicted this connection, the budget already counts the queued
+      // input and output as free. So free them now instead of after cancelling the calls, which can
+      // take many event loop turns.
       this.#discardInput();
       for (const call of this.#calls.values()) {
         if (call.outgoing.bytes > 0) this.sender.discard(call);
@@ -275,8 +276,9 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
    * not read.
    */
   #countMemory(): void {
-    // Count unsent bytes only while the stream is congested. Otherwise they would stay charged to
-    // the budget, because the `drain` event releases them and only a congested stream emits it.
+    // The charge for unsent bytes is released on the `drain` event, which only a congested stream
+    // emits. So charge them only while the stream is congested. Otherwise the charge would remain
+    // after the bytes were sent.
     const unsentBytes = this.#output.isCongested ? this.#stream.writableLength : 0;
     const bytes = this.#frames.heldBytes + this.#unreadBytes + unsentBytes;
     const more = bytes - this.#ownBytes;
@@ -424,7 +426,8 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
 
   /**
    * Frees the queued input of a closed connection. That memory is no longer charged to the budget,
-   * but a pending write can keep the connection object alive.
+   * and garbage collection alone may not free it soon, because a pending write can keep the
+   * connection object alive.
    */
   #discardInput(): void {
     this.#input = new Fifo();

@@ -25,7 +25,8 @@ export interface GrpcServerOptions {
   readonly budget?: MemoryBudget;
   /**
    * The memory budget for authenticated callers on the peer port. Until a handler has authenticated
-   * a caller, the caller is charged to `budget` and may send only small messages.
+   * a caller, the caller's memory is charged to `budget`, and the caller may send only small
+   * messages.
    */
   readonly memberBudget?: MemoryBudget | null;
   /** The maximum number of calls that one connection may have open at a time. */

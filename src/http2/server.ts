@@ -111,16 +111,16 @@ export class GrpcServer {
   }
 
   /**
-   * Ends all calls with `status`. Call this before destroying the connections. Otherwise each
-   * client library chooses a status itself, and grpc-js may choose INTERNAL.
+   * Ends all calls with `status`. Call this before destroying the connections. Otherwise the calls
+   * end without a status, and each client library picks one itself. grpc-js may pick INTERNAL.
    */
   failCalls(status: CallStatus): void {
     for (const connection of this.#connections) connection.failCalls(status);
   }
 
   /**
-   * Schedules the next check to coincide with a tick of TickClock, so that the check does not wake
-   * an idle member an extra time.
+   * Schedules the next check to coincide with a tick of TickClock. An idle member wakes up for
+   * those ticks anyway, so the check causes no extra wake-up.
    */
   #scheduleCheck(): void {
     const now = performance.now();

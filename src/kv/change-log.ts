@@ -84,7 +84,8 @@ export class ChangeLog {
     for (let sub = first; ; sub++) {
       this.#checkNotCompacted(revision);
       // Only two revisions can be without changes: the first revision and the compact revision. The
-      // compact revision has no changes after a backup was restored with --bump-revision.
+      // compact revision has no changes if no write created it, because the revision jumped there
+      // in a restore or a repair (see timeline.ts).
       const mustExist = sub === 0 && revision > FIRST_REVISION && revision !== this.compactRevision;
       const kv = mustExist ? records.readOnce(revision, sub) : records.find(revision, sub);
       if (kv === null) return;

@@ -157,8 +157,9 @@ export function decodePublication(payload: Buffer): Member | null {
  * Whether the command in `payload` could remove one of the leases in `ids`. A revocation removes
  * the lease that it names. Restoring a backup or deleting a user could remove any lease.
  *
- * The result is false for a `leaseExpire` command, because the leader that proposed the command
- * already treats the lease as expired and never renews the lease.
+ * The leader calls this to decide whether a lease renewal must wait for the command. The result is
+ * false for a `leaseExpire` command. A renewal need not wait for that command, because the leader
+ * that proposed it already refuses to renew the expired lease.
  */
 export function mayEndLease(payload: Buffer, ids: ReadonlySet<bigint>): boolean {
   if (readKind(payload) === CommandKind.restore) return true;
@@ -256,9 +257,10 @@ export function decodeAuthCommand(bytes: Buffer) {
  * Checks a command that the member `origin` has forwarded, before it is appended to the log. A
  * command that cannot be decoded is rejected here, because every member would ignore it.
  *
- * A member may forward commands for its clients and for itself, but it may not administer users and
- * roles on its own authority. The TRUSTED flag is therefore removed from an auth command, so that
- * applying the command fails while authentication is enabled.
+ * A member marks its own commands as TRUSTED, which exempts them from permission checks. A peer
+ * must not be able to change users and roles in that way, so this function removes the TRUSTED flag
+ * from an auth command. While authentication is enabled, such a change is then rejected when it is
+ * applied.
  *
  * @returns the command to append
  * @throws MalformedMessageError

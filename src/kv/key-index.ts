@@ -17,9 +17,9 @@ export const KEY_BYTES = 120;
  * The number of bytes that each deleted key adds to the memory estimate. In reality, a deleted key
  * needs as much memory as an existing key.
  *
- * The number is deliberately too low, because a compaction keeps the keys that were deleted at the
- * compact revision itself. If those keys were counted at their full size, the NOSPACE alarm might
- * not clear even after all keys had been deleted and compacted.
+ * The number is deliberately too low. A compaction keeps the keys that were deleted at the compact
+ * revision itself. So if an operator deletes all keys at once and then compacts, those keys are
+ * still in the index. If they were counted at their full size, the NOSPACE alarm might not clear.
  */
 const DELETED_KEY_BYTES = 80;
 

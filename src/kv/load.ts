@@ -28,7 +28,8 @@ export const FRESH_STATE: StateRecord = {
 
 /**
  * The state of an empty store that begins at `revision`. All earlier revisions count as compacted,
- * so a client that resumes a watch from another timeline gets an error and reads its keys again.
+ * so a client that resumes a watch begun on a previous cluster gets an error and reads its keys
+ * again.
  */
 export function emptyStateAt(revision: number): StateRecord {
   if (revision === FIRST_REVISION) return FRESH_STATE;

@@ -48,10 +48,10 @@ export function isVoter(member: { readonly isLearner: boolean }): boolean {
 }
 
 /**
- * Whether `latest`, the latest known incarnation of a member, has replaced `incarnation`. If a
- * process nevertheless runs as the replaced incarnation, then its data directory was emptied,
- * copied, or replaced by an older copy. Two copies of a directory can have the same incarnation
- * number, so the ids are compared too.
+ * Whether `latest`, the latest known incarnation of a member, has replaced `incarnation`. An
+ * incarnation is one run of the member's process. A process can run as a replaced incarnation only
+ * if its data directory was emptied, cloned, or replaced by an older copy. Processes that run on
+ * two clones can reach the same incarnation number, so the incarnation ids are compared too.
  */
 export function isSuperseded(incarnation: Incarnation, latest: Incarnation | undefined): boolean {
   return (
@@ -361,9 +361,9 @@ export class MemberTable {
   }: Omit<Member, 'peerURLs' | 'isLearner' | 'isRemoved' | 'management'>): void {
     const known = this.#members.get(id);
     if (known === undefined || isSuperseded(incarnation, known.incarnation)) return;
-    // This check uses the command version that the cluster had before this entry. The entry that
-    // raises the version may still be applied by an older build, which does not record `zone` and
-    // `votersOption`. Newer builds must omit them too, so that all members end up with the same
+    // Check the command version that the cluster had before this entry, even if this entry raises
+    // the version. An older build may still apply this entry, and that build does not record `zone`
+    // and `votersOption`. Newer builds must omit them too, so that all members end up with the same
     // state.
     const options = this.commandVersion >= SETTINGS_VERSION && { zone, votersOption };
     this.set({ ...known, name, clientURLs, commandVersion, incarnation, ...options });

@@ -167,8 +167,8 @@ const MAX_INSERTED_KEYS = 4;
 type SortField = number | Buffer;
 
 /**
- * A key that waits to be sorted. The index of the selected version within `history` is not stored,
- * because a compaction can change that index.
+ * A key that waits to be sorted. The position of the selected version within `history` is not
+ * stored, because a compaction can shift the positions.
  */
 interface SelectedKey {
   readonly key: KeyString;

@@ -7,9 +7,9 @@ export interface ClusterSettings {
    */
   readonly voters: number;
   /**
-   * The latest `--voters` value that all members agreed on. It is copied to the field `voters` only
-   * when it changes. Otherwise, the option would keep overwriting a number that was set with a
-   * `setVoterCount` command.
+   * The latest `--voters` value that all members agreed on. The field `voters` is set to this value
+   * only when the members agree on a different value than before. Otherwise, the unchanged option
+   * would keep overwriting a number that was set with a `setVoterCount` command.
    */
   readonly agreedVotersOption: number;
 }

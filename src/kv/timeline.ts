@@ -1,12 +1,14 @@
 /*
- * The record of which timeline the data belongs to, and of the timelines that came before it. The
- * state machine stores this record.
+ * A timeline is one line of descent of a cluster's data, as in PostgreSQL. A new timeline begins
+ * when a backup is restored, and when a cluster that has lost its majority is repaired from one
+ * member's data. The state machine records the current timeline and the ones that came before it.
  */
 import type { Logger } from '../lib/logger.js';
 import type { StateRecord } from '../rpc/generated/raftkv.store.js';
 
 /**
- * The number of ancestors that are recorded. A member that has missed more repairs than this is not
+ * The maximum length of `ancestors`, the list of timelines that repairs have replaced. If a member
+ * was away during more repairs than this, its timeline is no longer in the list, and it is not
  * recognized as a former member.
  */
 const MAX_ANCESTORS = 16;
@@ -16,8 +18,9 @@ const MAX_ANCESTORS = 16;
  */
 const MAX_PAST_TIMELINES = 8;
 /**
- * The highest write rate that a cluster is assumed to reach, averaged over the time since its
- * revision was last raised.
+ * When a new timeline begins, the revision jumps to the number of seconds since EPOCH_MS,
+ * multiplied by this rate. The jump lands above all earlier revisions, provided that the cluster's
+ * average write rate since the previous jump was lower than this rate.
  */
 const MAX_WRITES_PER_SECOND = 100_000;
 /** The start of 2025. */
@@ -43,9 +46,9 @@ export interface TimelineRecord {
   readonly ancestorAuthVersions: readonly number[];
   /**
    * The timelines of the latest backups that the cluster has restored or has considered for a
-   * restore. These timelines are not listed in `ancestors`, because the cluster that made a backup
-   * may still be running. If its timeline were listed there, its members would treat this cluster
-   * as their successor and give up their newer data.
+   * restore. These timelines must not be listed in `ancestors`. The cluster that made a backup may
+   * still be running. If the members of that cluster found their own timeline in `ancestors`, they
+   * would conclude that this cluster has replaced theirs, and would give up their newer data.
    */
   readonly restoredFrom: readonly bigint[];
   /**

@@ -19,8 +19,8 @@ import type { StepBudget, Steps } from './steps.js';
  * A small transaction can be expensive, because it can copy large values and visit all keys
  * thousands of times. Every member does this work while all other writes wait, and repeats the work
  * when replaying its log. The cost is therefore checked before the transaction is proposed. It is
- * checked again when the transaction is applied, because the keys may have changed. The limits
- * below are part of the state machine (see COMMAND_VERSION).
+ * checked again when the transaction is applied, because the keys may have changed. All members
+ * must use the same limits, so changing a limit requires a new COMMAND_VERSION.
  */
 
 /**
@@ -85,10 +85,11 @@ export function costOfWrite(index: KeyIndex, write: Write, records: RecordTotals
         };
   const cost = new TxnCost(index, txn, true);
   const { copiedBytes, refusal } = cost;
-  // Each client that waits for a busy lock visits all keys that were deleted from the lock's queue
-  // since the last compaction. That cost must not limit the number of waiting clients, so ignore
-  // the deleted keys in the one range that contains the most of them. Deleted keys in all other
-  // ranges count, even if the ranges overlap.
+  // The estimated cost limits how many writes a member admits at once. A client that waits for a
+  // busy lock scans the lock's key range, including all keys that were deleted there since the last
+  // compaction. Counting those keys would limit the number of waiting clients. The estimate
+  // therefore leaves out the deleted keys of one range: the range that has the most of them.
+  // Deleted keys in all other ranges count, even if the ranges overlap.
   const visitedKeys = Math.max(0, cost.visitedKeys - cost.mostDeletedKeys);
   const readBytes = Math.min(new ValueReads(index, records).of(txn), MAX_TXN_BYTES);
   return { copiedBytes, visitedKeys, readBytes, refusal };
@@ -329,8 +330,6 @@ export function* withinByteLimit<T>(steps: Steps<T>, budget: StepBudget): Steps<
 }
 
 function tooCostly(cost: string, limit: number): KvError {
-  const text =
-    `the transaction would ${cost}, but at most ${limit} are allowed: ` +
-    'split it into smaller ones';
+  const text = `the transaction would ${cost} (the limit is ${limit}); split it into smaller ones`;
   return new KvError('KV_TXN_TOO_COSTLY', text);
 }

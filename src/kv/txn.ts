@@ -201,9 +201,9 @@ function* readOnlyTxn(
         ? [readRange(mvcc, one.value, start.revision, limit, budget)]
         : [],
     );
-  // Open the ranges of both branches before evaluating the conditions. Each range gets its key
-  // count from the index, which can count keys only at the newest revision, and writes may be
-  // applied while the conditions are evaluated.
+  // When a range is opened, it gets its key count from the index, which can count keys only at the
+  // newest revision. Writes may advance that revision while the conditions are evaluated, so
+  // open the ranges of both branches first.
   const [success, failure] = [begin(request.success), begin(request.failure)];
   const branch = yield* selectBranch(mvcc, request, start.revision, budget);
   checkOperations(mvcc, branch, start);

@@ -133,9 +133,9 @@ export interface MemberState {
   readonly runningTimeouts: number;
   /**
    * The peers that this member must not contact yet at the URLs in the member list. A replica that
-   * starts at a new address may be running on a copy of a member's data, and that copy may be meant
-   * for another cluster. To stay out of the original cluster, the replica does not use the listed
-   * URLs until its own discovery has found that cluster.
+   * starts at a new address may be running on a cloned data directory, and the clone may be meant
+   * for a separate cluster. The listed URLs would lead it into the original cluster, so the replica
+   * uses them only after its own discovery has found the original cluster.
    */
   readonly unconfirmedPeers: readonly bigint[];
 }
@@ -152,7 +152,8 @@ export interface Stay {
   readonly peers: readonly PeerAddress[];
   /**
    * Whether discovery has found one of `MemberState.unconfirmedPeers` at the address that the
-   * member list has for that peer. If so, this member is not running on a copy of the data.
+   * member list has for that peer. If so, this member has found the cluster that its data came
+   * from, and may use the URLs in the member list again.
    */
   readonly isConfirmed: boolean;
   /** The members that have answered, but not at any address that discovery returned. */
@@ -177,7 +178,8 @@ export interface Stay {
 
 /**
  * A replica whose member cannot start, because its data are damaged or superseded. Data are
- * superseded if the cluster knows a later incarnation of the member.
+ * superseded if the cluster knows a later run (incarnation) of the member than the data directory
+ * has recorded.
  */
 export interface UnusableState {
   /** Null if not even the member id can be read from the data. */

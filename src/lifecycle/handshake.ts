@@ -76,10 +76,10 @@ export class MemberHandshake implements Handshake {
     const isCopy = isOtherProcess && (await caller.isRunning(published.id));
     const introduction = this.introduce(fromId, isForEntries);
     if (!isCopy) return { introduction, refusal: this.#compareIncarnations(theirs) ?? undefined };
-    // The caller runs on a copy of a running member's data. In `knownIncarnation`, send back the
-    // caller's own incarnation number, but with the incarnation id of the process that is already
-    // running. The caller sees that this id differs from its own, concludes that it is a copy, and
-    // stops.
+    // The caller runs on a clone of a running member's data directory. In `knownIncarnation`, send
+    // back the caller's own incarnation number, but with the incarnation id of the process that is
+    // already running. The caller sees that this id differs from its own, concludes that it is the
+    // clone, and stops.
     return {
       introduction: { ...introduction, knownIncarnation: { ...incarnation, id: published.id } },
       refusal: denied(

@@ -125,8 +125,9 @@ export class JoiningMember {
       if (hasAnswers(found) && (await network.hasNewAddress())) throw new AddressChangedError();
       // Keep asking each replica for as long as it answers, even if discovery no longer shows it.
       known = found.answers.map(({ url }) => url);
-      // If the survey timed out and found no cluster, double the timeout. A bootstrap needs the
-      // answers of all replicas, so it would not help to retry with a timeout that is too short.
+      // If the survey timed out and found no cluster, double the timeout. A bootstrap needs an
+      // answer from every replica, so one replica that is always slower than the timeout would
+      // prevent it.
       const needsTime = clock.now() - askedAt >= timeoutMs && !found.answers.some(hasCluster);
       timeoutMs = needsTime
         ? Math.min(2 * timeoutMs, MAX_DESCRIBE_TIMEOUT_MS)

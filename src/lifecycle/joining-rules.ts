@@ -89,9 +89,9 @@ function join(memberId: bigint, members: readonly MemberAnswer[]): JoiningDecisi
 }
 
 /**
- * Whether the answer comes from the leader of a cluster in which a member runs raftkv 0.2.0. If all
- * members have started and the cluster is still at the first command version, a member that runs
- * 0.2.0 must be the cause.
+ * Whether the answer comes from the leader of a cluster in which a member runs raftkv 0.2.0. Once
+ * all members have started, a cluster moves past the first command version unless one of them runs
+ * 0.2.0.
  */
 function leadsOutdatedCluster({ id, leaderId, cluster }: MemberAnswer): boolean {
   const haveAllStarted = cluster.members.every(({ name }) => name !== '');

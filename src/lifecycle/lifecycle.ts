@@ -72,7 +72,7 @@ export function stateAfter({ error, member, isStatic, hasWalDir }: Failure): Sta
   if (!(error instanceof MemberError)) return failed;
   const emptying = (isKept: boolean) => ({ name: 'emptying', reason: error, isKept }) as const;
   if (error instanceof AbandonedClusterError) return emptying(false);
-  // Discard the databases of an empty member instead of setting them aside. Otherwise they would
+  // If the member never received any data, discard its databases. Setting them aside would
   // overwrite the data of an earlier member in the folder `set-aside`.
   const isEmpty = member === 'empty';
   if (isSupersededError(error)) return isEmpty ? emptying(false) : { name: 'unusable', error };
@@ -88,8 +88,8 @@ export function stateAfter({ error, member, isStatic, hasWalDir }: Failure): Sta
  */
 export class Lifecycle<Served> {
   /**
-   * The value that `MemberHost.serve` returned for the latest member. During a restart, this is
-   * still the value for the member that has stopped.
+   * The value that `MemberHost.serve` returned for the member that this process started most
+   * recently. During a restart, this is still the value for the member that has stopped.
    */
   current!: Served;
   /** Everything that the current state has opened. */
@@ -103,17 +103,17 @@ export class Lifecycle<Served> {
    */
   #formerPeerUrls: readonly string[] = [];
   /**
-   * The latest member. The field is cleared just before a repair begins. So if `stop` finds a
-   * member here that has accepted a repair request, the repair never began, and `stop` logs that it
-   * was cancelled.
+   * The member that this process started most recently. `stop` uses it to log that a repair was
+   * accepted but never began. The field is cleared just before a repair begins, so that `stop` does
+   * not report that repair as cancelled.
    */
   #member: Member | null = null;
 
   private constructor(private readonly ports: LifecyclePorts<Served>) {}
 
   /**
-   * Resolves when the first member is running. If the start fails, this method closes everything
-   * that it has opened, and then rejects.
+   * Starts this process's member, and resolves when it is running. If the start fails, this method
+   * closes everything that it has opened, and then rejects.
    *
    * @param signal cancels the start
    */
@@ -277,9 +277,9 @@ export class Lifecycle<Served> {
     // `leavesOnStop` is set: it is removed from the cluster, and ends as soon as it applies that
     // removal.
     if (signal.aborted) return;
-    // Forget the peers if the data were superseded, because this replica may then be a copy of
-    // another replica. A copy may join the original's cluster only if the copy's own discovery
-    // finds that cluster.
+    // Forget the peers' URLs if the member stopped because its data have been superseded. This
+    // replica might then be a clone of another replica, and a clone is allowed to join the
+    // original's cluster only if the clone's own discovery finds that cluster.
     this.#formerPeerUrls = isSupersededError(error) ? [] : monitor.addresses.confirmedUrls;
     this.#restart = this.#restart
       .then(() => this.#resources.close())

@@ -37,7 +37,8 @@ import {
  */
 export function decideForMember(state: MemberState, all: Survey, policy: Policy): MemberDecision {
   const { own, unconfirmedPeers } = state;
-  // If this member may be running on copied data, use only the answers from discovered addresses.
+  // If this member may be a clone (see PeerAddresses), use only the answers from discovered
+  // addresses.
   const found = unconfirmedPeers.length > 0 ? { ...all, answers: all.discovered } : all;
   const members = found.answers.filter(hasCluster);
   const peers = peersIn(state, members);
@@ -71,10 +72,10 @@ export function decideForMember(state: MemberState, all: Survey, policy: Policy)
   return {
     kind: 'stay',
     peers: peers.map(({ id, peerURLs }) => ({ id, peerURLs })),
-    // This member may be running on a copy of a data directory. A peer confirms that this member is
-    // in its original cluster only if the peer was in the member list when this member started, and
-    // still runs at its listed address. A peer that has moved may itself be a copy, and a peer that
-    // was added later may have joined a cluster of copies.
+    // This member may be running on a cloned data directory. A peer's answer shows that this member
+    // has found its original cluster only if the peer was in the member list when this member
+    // started, and still runs at its listed address. A peer that has moved may itself be a clone,
+    // and a peer that was added later may have joined a cluster of clones.
     isConfirmed: peers.some(
       (peer) => unconfirmedPeers.includes(peer.id) && !hasMoved(peer, peer.cluster.members),
     ),
@@ -113,9 +114,9 @@ function hasOutdatedUsers({ own, authVersion }: MemberState, { cluster }: Member
  * even if this member has a leader too.
  *
  * A repair is ignored if the member that performed it is also running in this cluster. Such a
- * repair must have been made from a copy of that member's data, because a repair takes the member
- * out of its old cluster. A repair is also ignored if the data that it started from had older users
- * and roles than this member has.
+ * repair must have been made from a clone of that member's data directory, because a repair takes
+ * the member out of its old cluster. A repair is also ignored if the data that it started from had
+ * older users and roles than this member has.
  */
 function whyReplaced(state: MemberState, repairs: MemberAnswer[], peers: MemberAnswer[]) {
   const running = peers.map(({ id }) => id);
@@ -187,8 +188,9 @@ function whyLeftOver(
 
 /**
  * Returns a reason to leave if the member has no data to lose and the voters of its cluster are
- * gone, for example after a crash in the middle of a bootstrap. The member does not leave until
- * this process would be able to join or bootstrap another cluster.
+ * gone, for example after a crash in the middle of a bootstrap. The member leaves only when this
+ * process has an alternative: either another cluster has a leader, or enough replicas answer to
+ * bootstrap a new cluster.
  */
 function whyAbandoned(
   state: MemberState,
@@ -212,7 +214,7 @@ function whyAbandoned(
  */
 function hasLostMajority({ own }: MemberState, { answers }: Survey): boolean {
   // Ignore an answer from another cluster even if it carries the ID of a member of this cluster,
-  // because a member keeps its ID when it repairs its cluster or is restored.
+  // because a repair or a restore creates a new cluster in which a member can have its old ID.
   const present = [own, ...answers].filter(
     ({ cluster }) => cluster === undefined || isSameCluster(own.cluster, cluster),
   );
@@ -266,8 +268,8 @@ export function decideForUnusableData(
     // that cluster's descendants. The old cluster lists this member's ID too, but lacks the entries
     // written since the repair.
     //
-    // A repair gives the new cluster and its timeline the same ID, so each descendant has that
-    // cluster ID among the timeline IDs in `ancestors`.
+    // `ancestors` holds timeline IDs, but it can be searched for this cluster ID, because a repair
+    // gives the new cluster and its timeline the same ID.
     const lineage = [cluster.clusterId, ...(cluster.timeline?.ancestors ?? [])];
     return !hasRepaired(marker) || lineage.includes(marker.clusterId);
   };

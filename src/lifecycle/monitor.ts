@@ -140,8 +140,8 @@ export class MemberMonitor {
 
   /**
    * Call this before the member starts. A sole voter becomes the leader without contacting any
-   * peer. Without this check, a sole voter that starts from copied data or from old temporary files
-   * would accept writes until its first survey.
+   * peer. Without this check, a sole voter that starts from a cloned data directory, or from the
+   * temporary directory of an earlier cluster, would accept writes until its first survey.
    *
    * @throws the reason why the member must not start
    */
@@ -243,8 +243,8 @@ export class MemberMonitor {
     const { auth, consensus, identity, electionTimeoutMs } = member;
     const { lastIndex } = consensus.log;
     // A member that holds only restored data has nothing to lose if the restore was automatic,
-    // because an automatic restore can be repeated. The field `management` tells the two kinds
-    // apart: after a manual restore, no member record has it.
+    // because an automatic restore can be repeated. The restore was automatic if any member record
+    // has the field `management`, which a manual restore never sets.
     const isRestored =
       identity.timeline.origin !== 0n && member.members().some(({ management }) => management);
     this.#observeLeader();

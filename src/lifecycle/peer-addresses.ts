@@ -9,8 +9,8 @@ import { allUrls } from './survey.js';
 
 /**
  * Tracks the addresses at which a member calls its peers. This class also prevents a clone from
- * connecting to the original's cluster. A clone is a replica that runs on a copy of the data of
- * another member, the original.
+ * connecting to the original's cluster. A clone is a replica that runs on a copy of the data
+ * directory of another member, the original.
  *
  * A replica calls its peers at their discovered addresses until the replica has a leader and is in
  * the member list with its current URLs. Under this rule, any two members can connect. If neither
@@ -116,9 +116,9 @@ export class PeerAddresses {
     if (!this.hasMoved || member.consensus.leaderId === null) return;
     const { peerURLs } = own;
     try {
-      // Update the peers' addresses first, and this member's address last. If this member restarts
-      // after its new address is listed, it no longer suspects that it is a clone, and so it calls
-      // all URLs in the member list.
+      // Update the peers' addresses first, and this member's address last. Once this member's new
+      // address is listed, a restart would make it trust all URLs in the member list. If this
+      // member is a clone, a peer URL that was not updated would lead it to the original cluster.
       for (const peer of this.#mayBeClone ? this.#found.values() : []) {
         if (!hasMoved(peer, member.knownMembers.list())) continue;
         await member.membership.change({ kind: 'update', ...peer });

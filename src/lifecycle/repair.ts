@@ -78,9 +78,9 @@ export async function repairIfDue(
 }
 
 /**
- * Prevents a second repair by recording that `--force-new-cluster` has already been used. This is
- * needed because a replica that rejoins gets a new marker file, which has no record of the earlier
- * repair.
+ * Records in the marker file that `--force-new-cluster` has already been used. A replica that
+ * rejoins its cluster as a new member gets a new marker file, which has no record of the earlier
+ * repair. Without this call, the flag would cause a second repair at the next start.
  *
  * Call this for each member that starts while the flag is set, before the member receives data.
  */

@@ -54,9 +54,8 @@ export function decideStatic(
   const restored = findRestored(members, initial);
   if (restored) return { ...restored, kind: 'join', memberId };
   // A member with a backup location may restore a backup even if it runs with
-  // `--initial-cluster-state existing`. A member that was added as a replacement usually keeps that
-  // flag permanently, and the flag must not prevent a restore after all members have lost their
-  // data.
+  // `--initial-cluster-state existing`. Operators set that flag when they add a member, and usually
+  // never remove it. It must not prevent a restore if all members later lose their data.
   const mayRestore = own.restore !== undefined || (hasSeenOffer && policy.state === 'new');
   const isNew = members.every(
     ({ cluster }) => cluster.clusterId === clusterId && !isEstablished(cluster),
@@ -221,8 +220,9 @@ function requireNewCluster(answers: readonly MemberAnswer[], initial: Bootstrap)
           'start it with --initial-cluster-state existing',
       );
     }
-    // Skip the two checks below for an answer from another cluster, as long as enough initial
-    // members remain to form a majority in this member's cluster.
+    // The two checks below normally apply only to answers from this member's cluster. They also
+    // apply to other clusters if so many initial members belong to those clusters that the rest
+    // cannot form a majority.
     if (!isSame && !isOutnumbered) continue;
     if (own) requireUnstarted(own);
     if (cluster.removedIds.includes(memberId)) {

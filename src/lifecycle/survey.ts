@@ -42,7 +42,7 @@ export interface Survey {
   readonly discovered: readonly SurveyAnswer[];
   /**
    * The answers that carry the ID of this process. They come from this process itself, or from
-   * processes that run on a copy of its data.
+   * processes that run on a clone of its data directory.
    */
   readonly withOwnId: readonly SurveyAnswer[];
   /**
@@ -107,7 +107,7 @@ export function hasAnswers({ answers, withOwnId }: Survey): boolean {
 
 /**
  * Keeps one answer per process, and prefers an answer from a URL that the process advertises. An
- * answer from another URL may have come through a proxy, or from a copy of the member.
+ * answer from another URL may have come through a proxy, or from a clone of the member.
  */
 function oneForEach(answers: readonly SurveyAnswer[]): SurveyAnswer[] {
   const preferred = [...answers.filter(isDirect), ...answers];
@@ -117,8 +117,9 @@ function oneForEach(answers: readonly SurveyAnswer[]): SurveyAnswer[] {
 }
 
 /**
- * Whether two answers come from the same member. The cluster ids are compared too, because a copy
- * of a member keeps its member id when a repair turns it into a separate cluster.
+ * Whether two answers come from the same member. The cluster ids are compared too, because two
+ * clusters can contain the same member id: a repair on a cloned data directory creates a separate
+ * cluster, in which the clone keeps the member id of the original.
  */
 function isSameMember(one: SurveyAnswer, other: SurveyAnswer): boolean {
   if (one.id !== other.id) return false;

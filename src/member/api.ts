@@ -76,8 +76,8 @@ export interface MemberApi {
    * later entry that its followers may already know to be committed.
    *
    * While this is true, a lease that exists on this member cannot have expired. That holds even if
-   * another member has just become the leader, because a new leader extends all leases by an
-   * election timeout.
+   * another member has just become the leader without this member's knowledge, because a new leader
+   * extends all leases by an election timeout.
    */
   readonly isUpToDate: boolean;
   /**

@@ -40,9 +40,9 @@ export function requireSupported(used: number, understood?: number): void {
 }
 
 /**
- * Whether the member last ran release 0.2.0. The command version of the cluster cannot be used to
- * detect 0.2.0, because every new cluster has FIRST_COMMAND_VERSION until all its members have
- * started.
+ * Whether the member last ran release 0.2.0. This function checks the version that the member has
+ * published. The version of the cluster would prove nothing, because every new cluster has
+ * FIRST_COMMAND_VERSION until all its members have started.
  */
 export function isOutdated({ commandVersion, incarnation }: MemberRecord): boolean {
   return commandVersion === FIRST_COMMAND_VERSION && incarnation !== undefined;

@@ -198,9 +198,9 @@ export class KeySpace {
    * If damage was recorded, writes a snapshot of the member's own database into a new database.
    * This copying verifies every record, and builds the filters and indexes of LevelDB again.
    *
-   * The member tries to make this copy before it asks the leader for a snapshot. Otherwise one read
-   * error on a shared disk could leave all members waiting for a snapshot that none of them can
-   * send.
+   * The member tries to make this copy before it asks the leader for a snapshot. If the members
+   * share a disk, one temporary read failure can make all of them record damage. Without the copy,
+   * all would then wait for a snapshot that none of them can send.
    *
    * @param isAlone true if no other member can send a snapshot. If it is false, a failed copy is
    *   only logged, and the damage stays recorded

@@ -8,8 +8,9 @@ import { MemberError, stoppedError } from './errors.js';
 import type { StatusReporter } from './status/cluster-status.js';
 
 /**
- * A peer that has announced a repair does not respond while it restarts. This member assumes that
- * the peer's repair is still in progress for this many election timeouts after the announcement.
+ * A peer that has announced a repair does not respond while it restarts. For this many election
+ * timeouts after the announcement, this member therefore assumes that a silent peer is still
+ * repairing the cluster.
  */
 const REPAIR_TIMEOUTS = 60;
 
@@ -151,7 +152,7 @@ export class Repair {
       return { refusal: 'a majority of the voters is reachable and can elect a leader' };
     }
     // Find the member whose log would win an election. That log has all committed entries that the
-    // other logs have (§5.4.1).
+    // other logs have (Raft paper, §5.4.1).
     let best = { id: memberId, term: log.lastTerm, index: log.lastIndex };
     for (const [id, { lastLogTerm: term, lastLogIndex: index }] of survivors) {
       const isLater = term > best.term || (term === best.term && index > best.index);

@@ -97,8 +97,9 @@ function descriptorMetrics(ofProcess: string): string {
 }
 
 /**
- * Subtracts the timer's interval from the metrics for the event loop lag. Node.js records the whole
- * time between two runs of the timer, which includes that interval.
+ * Subtracts LAG_TIMER_MS from the metrics for the event loop lag. Node.js measures the lag with a
+ * timer that has this interval, and records the whole time between two runs of the timer instead of
+ * only the delay.
  */
 function withoutLagTimer(text: string): string {
   return text.replace(/(?<=^nodejs_eventloop_lag_(?:min|max|mean|p\d+)_seconds )\S+/gm, (seconds) =>
@@ -446,8 +447,9 @@ function callMetrics(calls: CallMeters): Metrics {
     all.map((meter): Series<number> => [label(meter), meter[field]]);
   const sum = (field: 'receivedBytes' | 'sentBytes') =>
     all.reduce((total, meter) => total + meter[field], 0);
-  // Include the status codes that have not occurred yet, as etcd does. If a series did not exist
-  // until its first calls were counted, Prometheus's rate() would miss those calls.
+  // Include the status codes that have not occurred yet, as etcd does. Prometheus's rate() needs an
+  // earlier sample to see an increase, so it would miss the first calls of a series that did not
+  // start at 0.
   const handled = all.flatMap((meter) =>
     CODE_NAMES.map((name, code): Series<number> => [
       { grpc_code: name, ...label(meter) },

@@ -3,8 +3,8 @@ import { readFileSync } from 'node:fs';
 import { IS_WINDOWS } from '../lib/files.js';
 
 /**
- * The minimum number of file descriptors that a member needs. With fewer, too few would be reserved
- * for the databases.
+ * The minimum number of file descriptors that a member needs. If the process's limit were lower,
+ * not enough descriptors would be left for the databases.
  */
 export const MIN_DESCRIPTORS = 256;
 /**

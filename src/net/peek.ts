@@ -1,8 +1,8 @@
 import type { Socket } from 'node:net';
 
 /**
- * A client is disconnected if it has not sent the bytes that identify its protocol within this
- * time. After those bytes, the timeouts of TLS and HTTP apply.
+ * A client has this much time to send the bytes that identify its protocol, or it is disconnected.
+ * After those bytes, the timeouts of TLS and HTTP apply.
  */
 const FIRST_BYTES_MS = 30_000;
 

@@ -1,5 +1,6 @@
 /**
- * The number of bytes that `detectProtocol` needs. Every message from a peer is at least this long.
+ * The number of bytes that `detectProtocol` needs. A member always sends at least this many bytes
+ * at the start of a connection.
  */
 export const START_BYTES = 8;
 

@@ -106,8 +106,9 @@ const MAX_ENTRIES_FOR_PEERS = 50;
  */
 function compactionTarget(raft: Raft, persistedIndex: LogIndex): LogIndex {
   const { log, options } = raft;
-  // Limit the index to lastApplied, because the state machine's own index is ahead of lastApplied
-  // while the state machine is writing a membership change.
+  // `persistedIndex` can be ahead of lastApplied, because lastApplied advances only after a whole
+  // batch of entries is applied. In the middle of a batch, for example while the state machine is
+  // writing a membership change, its own index is higher. Use the lower of the two.
   const known = Math.min(persistedIndex, raft.lastApplied);
   // Keep some applied entries for peers that are briefly down. A follower keeps them too, because
   // it may become the leader.

@@ -34,13 +34,14 @@ export function isMajorityWith({ id, log }: State, peer: MemberId): boolean {
 export function announceableIndex(leader: State, peer: MemberId, progress: Progress): LogIndex {
   const { log, commitIndex, disk } = leader;
   const isChanging = log.configurationIndex > commitIndex || log.configuration.outgoingVoters;
-  // Announcing an index has a cost, because linearizable reads must then wait for that index. So
-  // the leader announces it to a peer only if a request or a watch on that peer may be waiting for
-  // a commit.
+  // Announcing an index has a cost: linearizable reads must then wait until that index is applied.
+  // The leader therefore announces an index only if a request or a watch on the peer may be waiting
+  // for a commit.
   if (isChanging || !progress.isAwaitingCommit || progress.mode !== 'replicate') return 0;
   if (!isMajorityWith(leader, peer)) return 0;
-  // Announce only entries that were sent to the peer, because each higher index triggers a message.
-  // Otherwise a peer that does not reply would be flooded with those messages.
+  // The leader sends the peer a message whenever the result of this function rises. Limit the
+  // result to the entries that were already sent to the peer. Otherwise a peer that has stopped
+  // replying, and so gets no more entries, would still be sent a message after every disk write.
   return Math.min(disk.savedIndex, progress.nextIndex - 1);
 }
 

@@ -10,8 +10,8 @@ export const STALLED_AFTER = 1;
  */
 const BEHIND_AFTER = 2;
 /**
- * The leader concludes that its entries do not reach a member if the member has made no progress
- * for this many election timeouts, and messages with entries are still being lost.
+ * If messages with entries are still being lost this many election timeouts after a member last
+ * made progress, the leader concludes that its entries do not reach that member.
  */
 const UNREACHED_AFTER = 5;
 

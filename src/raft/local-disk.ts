@@ -116,8 +116,8 @@ export class LocalDisk {
   #onSaved(epoch: number, lastIndex: LogIndex, hardStates: number): void {
     this.#savesSince.shift();
     this.#savedHardStates = Math.max(this.#savedHardStates, hardStates);
-    // If entries were deleted after this write began, the write says nothing about the current log.
-    // The next write will advance savedIndex.
+    // If the log was truncated after this write began, the written entries may since have been
+    // replaced. In that case, leave it to the next write to advance savedIndex.
     if (epoch !== this.owner.log.epoch || lastIndex <= this.savedIndex) return;
     this.savedIndex = lastIndex;
     this.owner.entryTimes.saved.add(lastIndex, this.owner.ports.clock.now());

@@ -221,8 +221,8 @@ export class RaftLog {
   /**
    * Returns the index of the last entry at or before `index` whose term is at most `term`.
    *
-   * If another log has an entry with this index and term, the result is the last position up to
-   * `index` at which the two logs can match.
+   * If another log has an entry with the given `index` and `term`, the result is the last position
+   * up to `index` at which the two logs can match.
    */
   lastIndexWithTermAtMost(index: LogIndex, term: Term): LogIndex {
     let candidate = Math.min(index, this.lastIndex);

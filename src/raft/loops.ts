@@ -107,8 +107,8 @@ async function checkLeaderProcess(raft: Raft, leader: MemberId): Promise<void> {
 export async function runHeartbeat(raft: Raft): Promise<void> {
   const { clock } = raft.ports;
   // How long the local disk has made no progress. The time counts only while this disk lacks
-  // entries that are already committed, because if all disks are slow, another leader would be no
-  // better.
+  // entries that are already committed, which shows that other members have faster disks. If all
+  // disks are slow, transferring leadership would not help.
   let diskWaitMs = 0;
   while (!raft.stopped) {
     const asleepSince = clock.now();

@@ -220,9 +220,9 @@ export class PeerReceiver implements PeerHandler {
    * A MalformedMessageError is the sender's fault, and is passed on to the transport. Every other
    * error stops the member.
    *
-   * It is safe to keep running after a MalformedMessageError, because the message has not changed
-   * the state. Code that changes the state runs in Raft.guard, so its errors never reach this
-   * method.
+   * It is safe to keep running after a MalformedMessageError, because an error that reaches this
+   * method was thrown before the message changed the state. Code that changes the state runs inside
+   * Raft.guard, which catches every error and stops the member.
    */
   async #answer<Args extends { readonly term: Term }, Reply>(
     answer: (raft: Raft, args: Args) => Promise<Reply | null>,

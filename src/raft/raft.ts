@@ -372,8 +372,8 @@ export class Raft {
   }
 
   /**
-   * Whether this member has heard from a leader within the shortest election timeout. See
-   * handleRequestVote (thesis 4.2.3).
+   * Whether this member is the leader, or has heard from one within the shortest election timeout.
+   * See handleRequestVote (thesis 4.2.3).
    */
   hasActiveLeader(): boolean {
     if (this.role === 'leader') return true;

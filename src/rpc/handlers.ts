@@ -34,8 +34,8 @@ export interface Credentials {
    */
   readonly revision: number | null;
   /**
-   * Whether the token has become invalid since the user was authenticated. Used for tokens that
-   * carry no revision.
+   * Whether the token has become invalid since the user was authenticated. Used for simple tokens,
+   * which, unlike JWTs, carry no auth revision.
    */
   readonly isRevoked?: () => boolean;
 }

@@ -29,7 +29,10 @@ const MAX_DEPTH = 512;
  */
 const ANY_ITEMS = 2 ** 30 - 1;
 
-/** The bytes are not a valid message. The error text is the same as in etcd. */
+/**
+ * A message cannot be decoded, or its content is invalid, such as a peer's request with term 0.
+ * Some of the decoding errors have the same text as in etcd.
+ */
 export class MalformedMessageError extends Error {
   override readonly name = 'MalformedMessageError';
 }

@@ -92,8 +92,8 @@ export async function ownAddress(replicas: readonly HostPort[]): Promise<string 
 /** The address from which this machine reaches the other replicas. Null if there is no route. */
 export async function routedAddress(replicas: readonly HostPort[]): Promise<string | null> {
   // Prefer a replica that is not at a loopback address. The list can include this machine, whose
-  // name often resolves to a loopback address. A route to that address has a loopback source
-  // address too, which other machines cannot reach.
+  // name often resolves to a loopback address. The route to such an address would make this
+  // function return a loopback address, which other machines cannot reach.
   const remote = replicas.filter(({ host }) => !isLoopback(host));
   const target = (remote.length > 0 ? remote : replicas).find(({ host }) => isIP(host) !== 0);
   if (!target) return null;

@@ -33,9 +33,9 @@ export interface MemberMarker {
 }
 
 /**
- * Records that the cluster was repaired from this member's data. The record is also written for a
- * new member that starts while `--force-new-cluster` is still set, so that the option does not
- * cause a second repair.
+ * Records a repair, in which this member formed a new cluster from its own data, as
+ * `--force-new-cluster` does. A new member that starts with that option still set gets this record
+ * too, so that the option does not cause another repair when the member restarts.
  */
 interface ForcedMark {
   readonly formerClusterId: bigint;

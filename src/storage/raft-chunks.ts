@@ -30,8 +30,8 @@ interface Chunk {
   readonly first: LogIndex;
   readonly last: LogIndex;
   /**
-   * The checksum of the chunk's last entry. One entry is enough, because its index and term
-   * determine all earlier entries (§5.3).
+   * The checksum of the chunk's last entry. One entry is enough: its checksum covers its index and
+   * term, and these determine all earlier entries (Log Matching, §5.3).
    */
   readonly checksum: number;
 }

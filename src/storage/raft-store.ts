@@ -61,7 +61,10 @@ const MAX_STATE_BYTES = 1024;
  */
 const MAX_GROUP_BYTES = 8 * 1024 * 1024;
 
-/** The information that a data directory stores about the incarnations of its member. */
+/**
+ * The information that a data directory stores about the incarnations of its member. An incarnation
+ * is one run of the member's process.
+ */
 export interface IncarnationRecord {
   /** The number of the last incarnation that the cluster may know of, or 0 if there is none. */
   readonly published: number;
@@ -101,10 +104,10 @@ interface Pending {
  * changes are collected for the next write (group commit). Each write is one synced batch that
  * contains the new entries and one state record.
  *
- * A compaction deletes no keys, because LevelDB would then rewrite its files, which delays new
- * entries. Instead, the compaction copies the few remaining entries to a new database, and removes
- * the old one as a whole. As a result, the log rarely fills LevelDB's write buffer, so LevelDB
- * writes each entry to disk only once (docs/decisions/0028).
+ * Compacting the Raft log deletes no keys from the database, because LevelDB would then rewrite its
+ * files, which delays new entries. Instead, the store copies the few remaining entries to a new
+ * database, and removes the old database as a whole. As a result, the log rarely fills LevelDB's
+ * write buffer, so LevelDB writes each entry to disk only once (docs/decisions/0028).
  *
  * Invariant: changes reach the disk in the order of the calls, and no call resolves before its
  * batch is synced. The database named in the checkpoint file contains the changes of all calls that

@@ -19,8 +19,8 @@ const DAY_MS = 86_400_000;
 export const AUTHORITY_DAYS = 3650;
 
 /**
- * These hosts are added to each member's certificate, so that the member can also be reached from
- * its own machine and through a forwarded port.
+ * These hosts are added to each member's certificate, so that the certificate is also valid for
+ * clients that connect from the member's own machine or through a forwarded port.
  */
 const LOCAL_HOSTS = ['localhost', '127.0.0.1', '::1'];
 

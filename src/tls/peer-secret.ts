@@ -49,7 +49,10 @@ const SAME_FILE = 'give all members the same --peer-secret-file';
 export type Secrets = readonly [string] | readonly [string, string];
 type Keys = readonly [SecretKey, ...SecretKey[]];
 
-/** The shared secret of a member. Two members connect if they have a secret in common. */
+/**
+ * The secret that a member shares with its peers (`--peer-secret-file`). Two members can connect if
+ * they have a secret in common.
+ */
 export class PeerSecret {
   readonly #open: OpenConnections<Keys>;
 
@@ -117,8 +120,9 @@ export class PeerSecret {
 
 /**
  * Sends the greeting and reads the answer. A peer that runs release 0.2.0 closes the connection
- * when it receives this greeting, and writes a misleading reason to its own log. The error that
- * this function throws therefore includes advice on upgrading that peer.
+ * when it receives this greeting, and writes a misleading reason to its own log. If the connection
+ * closes, the error that this function throws therefore names that release as a possible cause, and
+ * explains how to upgrade it.
  */
 async function greet(socket: Socket, greeting: Buffer): Promise<Buffer> {
   try {

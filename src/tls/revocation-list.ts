@@ -85,8 +85,9 @@ function revokedSerials(file: NamedFile, bytes: Buffer): ReadonlySet<string> {
 
 function serialsIn(list: Buffer): string[] {
   const [signed] = readSequence(readDer(list)[0]);
-  // Find the list of revoked certificates. Skip the first fields, because the algorithm and the
-  // issuer are sequences too. Among the remaining fields, only that list is a sequence.
+  // Find the list of revoked certificates. It is a sequence, but so are the algorithm and the
+  // issuer, which are among the first three fields. After those fields, the list is the only
+  // sequence.
   const revoked = readSequence(signed)
     .slice(3)
     .find(({ tag, content }) => tag === Tag.SEQUENCE && content[0] === Tag.SEQUENCE);

@@ -9,8 +9,9 @@ import type { PeerSecret } from '../tls/peer-secret.js';
 import { type ClientTls, systemTls } from '../tls/port-tls.js';
 
 /**
- * A connection attempt is abandoned when nothing has arrived for this long. A new attempt is faster
- * than waiting, because TCP retransmits lost packets at increasingly long intervals.
+ * A connection attempt is abandoned when nothing has arrived for this long. Starting a new attempt
+ * is faster than waiting for the old one, because TCP retransmits lost packets at increasingly long
+ * intervals.
  */
 const SILENCE_MS = 2_000;
 /**

@@ -40,7 +40,8 @@ export interface PeerCall extends PeerSecurity {
 
 /**
  * Asks a replica to describe itself. Falls back to DescribeCluster if the replica does not offer
- * the Join service. Some members lack that service while a static cluster migrates to `--join`.
+ * the Join service. This happens while a static cluster migrates to `--join`, because some of its
+ * members still run without that flag.
  */
 export function askReplica(call: PeerCall): Promise<Replica> {
   return describeReplica(call).catch((thrown: unknown) => {

@@ -46,8 +46,8 @@ export interface PeerOptions extends PeerSecurity {
   readonly handshake: Handshake;
   readonly logger: Logger;
   /**
-   * Whether the cluster knows that this peer might not be running. If so, its absence is not logged
-   * as a warning.
+   * Whether it is normal for this peer not to be running, as with a learner that is starting or
+   * stopping. If so, its absence is not logged as a warning.
    */
   readonly mayBeAbsent?: (id: MemberId) => boolean;
 }
@@ -256,9 +256,9 @@ export class Peer {
         unexpected = 0;
       } catch (thrown) {
         failures++;
-        // A rejection shows that the peer is running, so reset the count of unexpected failures.
-        // Otherwise a joining peer would be reported as unreachable, because it first rejects
-        // connections and then closes its port for a moment when it becomes a member.
+        // A joining peer first rejects connections, and then closes its port for a moment when it
+        // becomes a member. Counted together, these failures would get the peer reported as
+        // unreachable. A rejection shows that the peer is running, so it restarts the count.
         if (thrown instanceof RejectedError) unexpected = 0;
         unexpected = this.options.mayBeAbsent?.(this.id) ? 0 : unexpected + 1;
         if (!signal.aborted) this.#onUnconnected(url, asError(thrown), unexpected);

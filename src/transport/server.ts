@@ -47,8 +47,8 @@ interface PeerPortOptions {
    */
   readonly budget?: MemoryBudget;
   /**
-   * Handles the Join service. A member of a static cluster sets this field only while the member
-   * has no data.
+   * Handles the Join service. A member of a static cluster (one that runs without `--join`) sets
+   * this field only while the member has no data.
    */
   readonly join?: JoinHandler | undefined;
   /** Describes the cluster. Returns null while this member does not know its cluster yet. */
@@ -133,8 +133,8 @@ export async function openPeerPort(
     keepaliveTimeoutMs: KEEPALIVE_MS,
     logger,
   });
-  // When the connection limit is reached, unauthenticated callers cannot displace the connection of
-  // a member, because that connection is authenticated and has an open call.
+  // When the limit is reached, an existing connection is closed to make room for a new one. A
+  // member's connection is never chosen, because it is authenticated and has an open call.
   const connections = new ConnectionBudget(options.maxConnections ?? Infinity);
 
   const onConnection = (socket: Socket): void => {

@@ -22,8 +22,8 @@ export const MAX_OPEN_BYTES = 64 * 1024 * 1024;
 const MAX_OPEN_REQUESTS = 10_000;
 
 /**
- * How long the other end may take to introduce itself. It may first have to ask its peers whether
- * this member belongs to the cluster.
+ * How long the other end may take to introduce itself. The time is generous because the other end
+ * may first have to ask its peers whether this member belongs to the cluster.
  */
 const INTRODUCTION_MS = 10_000;
 

@@ -65,8 +65,8 @@ export class GrpcTransport implements Transport, PeerClient {
   appendEntries(peer: MemberId, args: Args<'appendEntries'>) {
     const reply = this.#call(peer, 'appendEntries', args);
     if (args.entries.length > 0) return reply;
-    // The peer replies to a heartbeat without waiting for its disk, so the round-trip time reflects
-    // only the network latency.
+    // Measure the round-trip time only for heartbeats. The peer replies to them without waiting for
+    // its disk, so the time reflects only the network latency.
     const sentAt = performance.now();
     void reply.then((answer) => {
       if (answer) {

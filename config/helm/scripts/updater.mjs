@@ -23,11 +23,14 @@ const { UPDATER_NAMESPACE, UPDATER_STATEFULSET, UPDATER_CHECKSUM, UPDATER_PEER_S
 const OBJECTS = `/api/v1/namespaces/${UPDATER_NAMESPACE}`;
 const SET = `/apis/apps/v1/namespaces/${UPDATER_NAMESPACE}/statefulsets/${UPDATER_STATEFULSET}`;
 
-/** The generations of the StatefulSet that have passed the check, and that all pods have. */
+/**
+ * `checked` is the latest generation of the StatefulSet that has passed the configuration check.
+ * `completed` is the latest generation that all pods run.
+ */
 let checked = 0;
 let completed = 0;
 let isComplete = false;
-/** By the UID of each pod that is down: since when. */
+/** Maps the UID of each pod that is down to the time when it was first seen down. */
 let downSince = new Map();
 let lastMessage = '';
 
@@ -52,7 +55,7 @@ async function providePeerSecret(set) {
           'put it back',
       );
     }
-    // It fails if the secret has changed since it was read.
+    // The PUT fails if the secret has changed since the GET, so it never overwrites a key.
     const stringData = { secret: randomBytes(32).toString('hex') };
     secret = await callApi('PUT', path, { ...secret, stringData });
     log(`created the peer secret in ${UPDATER_PEER_SECRET}`);
@@ -78,7 +81,10 @@ async function probe(address, path) {
   }
 }
 
-/** Why a member is not ready, or the empty text. Kubernetes notices a failed node much later. */
+/**
+ * Resolves to the reason why a member is not ready, or to '' if it is ready. The updater asks the
+ * member directly, because Kubernetes takes much longer to notice a failed node.
+ */
 async function askReadiness(address) {
   if (!address) return 'has not started';
   const { status, text } = await probe(address, '/readyz');
@@ -86,7 +92,10 @@ async function askReadiness(address) {
   return status === 200 ? '' : `is not ready: ${text}`;
 }
 
-/** Ready pods do not prove a majority, because the cluster can have voters without a pod. */
+/**
+ * Asks a member whether the cluster keeps its majority without it. Even if all pods are ready, that
+ * is not certain, because the cluster can have voters that no longer have a pod.
+ */
 async function canBeSpared({ name, podIP }) {
   const { status, text } = await probe(podIP, '/can-stop');
   // Members of 0.3.0 do not have this probe.
@@ -132,7 +141,7 @@ async function update(set) {
   if (wait) log(`waiting: ${wait}`);
   if (!remove && !evict) return !wait;
   if (evict && !(await canBeSpared(evict))) return false;
-  // The probes have taken time, in which the next upgrade may have begun.
+  // Another upgrade may have begun while the probes were running, so read the StatefulSet again.
   const { metadata, spec } = await callApi('GET', SET);
   if (metadata.generation !== set.metadata.generation) return false;
   if (spec.updateStrategy.type !== 'OnDelete') return false;

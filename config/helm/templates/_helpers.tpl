@@ -3,7 +3,7 @@
 {{ .Values.nameOverride | default .Chart.Name | lower | replace "_" "-" | trunc 40 | trimSuffix "-" }}
 {{- end }}
 
-{{/* The name of the StatefulSet, which may have 52 characters, and of the service for clients. */}}
+{{/* The name of the StatefulSet and of the client service. The limit is 52 characters. */}}
 {{- define "raftkv.fullname" -}}
 {{- $name := include "raftkv.name" . }}
 {{- if .Values.fullnameOverride -}}
@@ -31,8 +31,9 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 
 {{/*
-The `metadata` of an object, from the context in `root` and, all optional: `name` or a `suffix` for
-the usual name, further `labels` and `annotations`, and `isClusterWide`.
+The `metadata` of an object. The argument is a dict with the chart's context in `root`. Its optional
+keys are `name`, `suffix` (appended to the default name), `labels`, `annotations` and
+`isClusterWide`.
 */}}
 {{- define "raftkv.metadata" -}}
 {{- $root := .root }}
@@ -69,7 +70,7 @@ metadata:
 {{ $account.name | default (ternary (include "raftkv.fullname" .) "default" $account.create) }}
 {{- end }}
 
-{{/* The seconds of --shutdown-grace, and those that a member may need after them. */}}
+{{/* How many seconds a member may need to stop: --shutdown-grace plus a margin. */}}
 {{- define "raftkv.stopSeconds" -}}
 {{- $marginSeconds := 20 }}
 {{- $grace := get .Values.options "shutdown-grace" | toString | default "10s" }}

@@ -12,7 +12,8 @@ spec:
   serviceAccountName: {{ include "raftkv.serviceAccountName" . | quote }}
   automountServiceAccountToken: {{ or $readsNode .Values.serviceAccount.automountServiceAccountToken }}
   terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds | default (include "raftkv.stopSeconds" .) }}
-  # A member whose exit hangs kills itself, which PID 1 cannot do.
+  # If a member hangs while exiting, it kills itself. PID 1 cannot do that, so this setting gives
+  # the member another PID.
   shareProcessNamespace: true
   {{- $affinity := tpl (toYaml .Values.affinity) . | fromYaml }}
   affinity:
@@ -71,7 +72,11 @@ spec:
     {{- end }}
 {{- end }}
 
-{{/* Identifies what the StatefulSet should run. An updater acts only on the one that it checks. */}}
+{{/*
+A checksum of the pod template and the number of replicas. An updater acts only if the StatefulSet
+has the same checksum as the updater itself, so it never rolls out a configuration that it has not
+checked.
+*/}}
 {{- define "raftkv.checksum" -}}
 {{ print (include "raftkv.member" .) .Values.replicas | sha256sum }}
 {{- end }}

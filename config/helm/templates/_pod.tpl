@@ -38,7 +38,8 @@ peer-cert-file: /run/raftkv/tls/tls.crt
 peer-key-file: /run/raftkv/tls/tls.key
 peer-client-cert-auth: true
 peer-trusted-ca-file: /run/raftkv/tls/ca.crt
-# DNS learns the address of a new pod late. Callers must also know the peer secret.
+# DNS is slow to learn a new pod's address, so checking that address against the certificate would
+# fail. Skipping the check is safe, because callers must also know the peer secret.
 peer-skip-client-san-verification: true
 {{- end }}
 {{- if .Values.backups.enabled }}
@@ -88,7 +89,7 @@ RAFTKV_{{ $option | upper | replace "-" "_" }}:
 {{- end }}
 {{- end }}
 
-{{/* The secrets that are files, by their folder in /run/raftkv. Those without a name are unused. */}}
+{{/* Maps each folder in /run/raftkv to the secret mounted there. An empty name means unused. */}}
 {{- define "raftkv.secrets" -}}
 tls: {{ tpl .Values.tls.existingSecret . | quote }}
 auth: {{ tpl .Values.auth.existingSecret . | quote }}

@@ -31,7 +31,8 @@ spec:
     {{- end }}
 {{- if .Values.updater.enabled }}
 ---
-# Nobody but its node reaches the updater, and it reaches neither keys nor peers.
+# Only the updater's own node can connect to the updater. The updater cannot connect to the members'
+# client or peer ports.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 {{ include "raftkv.metadata" (dict "root" . "suffix" "-updater") }}

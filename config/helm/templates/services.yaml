@@ -14,7 +14,8 @@ spec:
       targetPort: 2379
       {{- include "raftkv.unlessEmpty" (pick $service "nodePort") | indent 6 }}
 ---
-# For discovery: all pods, also those that are not ready. Members need each other to become ready.
+# For discovery. It includes pods that are not ready, because members must find each other before
+# they can become ready.
 apiVersion: v1
 kind: Service
 {{ include "raftkv.metadata" (dict "root" . "suffix" "-peers" "annotations" $service.headless.annotations) }}

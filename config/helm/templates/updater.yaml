@@ -3,7 +3,7 @@
 {{- $metadata := include "raftkv.metadata" (dict "root" . "suffix" "-updater") }}
 {{- $selector := include "raftkv.updaterSelector" . | fromYaml }}
 {{- $createsSecret := not .Values.peerSecret.existingSecret }}
-{{- /* Its check needs the certificates and the peer secret, but none of these secrets. */}}
+{{- /* Withhold these secrets. The updater needs only the certificates and the peer secret. */}}
 {{- $values := toJson .Values | fromJson }}
 {{- range list $values.auth $values.s3 $values.backups.encryption }}
 {{- $_ := set . "existingSecret" "" }}
@@ -69,7 +69,7 @@ rules:
     resources: [statefulsets]
     resourceNames: [{{ quote $name }}]
     verbs: [get]
-  {{- /* A role knows no patterns, and `kubectl scale` can add pods without changing it. */}}
+  {{- /* resourceNames has no wildcards, so list spare names in case `kubectl scale` adds pods. */}}
   {{- $pods := list }}
   {{- range until (max 100 .Values.replicas | int) }}
   {{- $pods = append $pods (printf "%s-%d" $name .) }}
@@ -99,7 +99,8 @@ subjects:
     namespace: {{ include "raftkv.namespace" . | quote }}
 {{- if $createsSecret }}
 ---
-# The updater adds the key `secret`. A random value here would differ each time that it is rendered.
+# The updater adds the key `secret`. If the template generated it, the value would change each time
+# the chart is rendered.
 apiVersion: v1
 kind: Secret
 {{ include "raftkv.metadata" (dict "root" . "suffix" "-peer") }}

@@ -54,8 +54,9 @@ export class JwtTokens implements TokenScheme {
     sizeCalculation: (_known, token) => token.length,
   });
   /**
-   * Only one signature is verified at a time, and only one is created at a time. Both operations
-   * use the thread pool, which disk I/O also needs.
+   * Verifying and creating signatures both use Node's thread pool, which disk I/O also needs. To
+   * leave threads free for the disk, only one signature is verified at a time, and only one is
+   * created at a time.
    */
   readonly #verifying = new LoginQueue();
   /**

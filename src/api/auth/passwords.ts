@@ -17,10 +17,10 @@ const DEFAULT_PASSWORD_COST = 10;
 const MIN_COST = 4;
 const MAX_COST = 31;
 /**
- * Limits the cost of hashes that were created elsewhere. If the cost of a stored hash exceeds both
- * this value and `--bcrypt-cost`, the user cannot log in with a password. The limit is needed
- * because all logins wait while a hash is computed. That takes about two seconds at cost 14, and
- * days at MAX_COST.
+ * Limits the bcrypt cost of password hashes that this member did not compute, such as those from a
+ * backup. If the cost of a stored hash exceeds both this value and `--bcrypt-cost`, the user cannot
+ * log in with a password. The limit is needed because all logins wait while a hash is computed.
+ * That takes about two seconds at cost 14, and days at MAX_COST.
  */
 const MAX_FOREIGN_COST = 14;
 /**
@@ -100,7 +100,10 @@ export class Passwords {
     return this.#verify(name, password, call, this.#reads.fromNow());
   }
 
-  /** Like `verify`, but needs no leader. It may therefore accept an outdated password. */
+  /**
+   * Like `verify`, but needs no leader. It checks this member's own copy of the users, so it may
+   * accept an outdated password.
+   */
   verifyLocally(name: string, password: string, call: WaitingCall): Promise<Authenticated> {
     return this.#verify(name, password, call, () => Promise.resolve());
   }

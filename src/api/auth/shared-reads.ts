@@ -2,7 +2,8 @@ import type { MemberApi } from '../../member/api.js';
 
 /**
  * Performs linearizable reads for the jobs of a LoginQueue. All calls that arrived before a read
- * began share that read, so a flood of calls does not use up the member's limit for waiting reads.
+ * began share that read, so a flood of calls does not use up the member's limit on the number of
+ * pending reads.
  */
 export class SharedReads {
   #latest: Promise<void> = Promise.resolve();

@@ -100,7 +100,8 @@ export class Gateway {
     this.#open.add(call);
     response.once('close', () => this.#open.delete(call));
     try {
-      // Set an empty cancel listener, because `drain` ends only the calls that have one.
+      // If the server stops during the following wait, `drain` must end this call. It ends only
+      // calls that have a cancel listener, so set an empty one.
       call.onCancel(() => undefined);
       await this.options.serving;
       call.onCancel(null);

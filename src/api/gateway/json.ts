@@ -24,8 +24,8 @@ export class JsonError extends StatusError {
  */
 const MAX_VALUES = 50_000;
 /**
- * Each JSON value except the outermost one follows one of these characters, so counting them gives
- * an upper bound on the number of values.
+ * Each array element and each property follows one of these characters, so counting them gives an
+ * upper bound on the number of values.
  */
 const SEPARATORS = Buffer.from(',[{');
 /**
@@ -73,9 +73,9 @@ export function parseJson(json: Buffer): unknown {
 }
 
 /**
- * Whether the JSON text has a very long property name. Such names are rejected, because V8 hashes
- * very long strings only by their length. All such names of equal length therefore collide in V8's
- * string table, even across requests.
+ * Whether the JSON text has a very long property name. V8 hashes very long strings only by their
+ * length, so all such names of equal length collide in V8's string table, even across requests.
+ * They are rejected because the collisions would slow down parsing.
  */
 function hasLongName(text: string): boolean {
   if (text.length <= MAX_HASHED_LENGTH) return false;

@@ -75,9 +75,9 @@ function isHostAccepted(
  * Whether a browser may have sent the request.
  *
  * In a DNS rebinding attack, a browser's GET request has neither `Origin` nor `Sec-Fetch-*`
- * headers, so it is recognized by `Accept-Language`. Node's `fetch` sends that header too. To
- * exclude Node, this function checks for `Sec-Fetch-Mode` without `Sec-Fetch-Site`, a combination
- * that no browser sends.
+ * headers, so it is recognized by `Accept-Language`. Node's `fetch` sends that header too, but it
+ * also sends `Sec-Fetch-Mode` without `Sec-Fetch-Site`. No browser sends that combination, so such
+ * a request does not count as a browser's.
  */
 function isFromBrowser({ method, headers }: IncomingMessage): boolean {
   if (headers.origin !== undefined || headers['sec-fetch-site'] !== undefined) return true;

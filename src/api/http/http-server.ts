@@ -61,8 +61,8 @@ export class HttpConnection implements ChargedConnection, Evictable, ServedConne
   readonly peerAddress: string;
   readonly memory: ConnectionMemory;
   /**
-   * A function that rejects the current request. The request handler sets this field, and resets it
-   * to null when it begins to execute the request.
+   * A function that rejects the current request. The JSON gateway sets this field while it receives
+   * a request, and resets the field to null before it executes the request.
    */
   rejectRequest: (() => void) | null = null;
   idleSince = performance.now();
@@ -188,8 +188,9 @@ export class HttpServer {
 
 /**
  * Returns a listener for a socket's data. The listener passes the data to `onChunk` when the
- * scheduler gives the connection its next turn. Until then, the data is charged to `memory`. It
- * waits in the socket's own buffer, which keeps the socket from emitting `end` too early.
+ * scheduler gives the connection its next turn. Until then, the data is charged to `memory`. The
+ * data waits in the socket's own buffer, so that the socket does not emit `end` before the data has
+ * been handled.
  */
 function inTurns(
   socket: Socket,

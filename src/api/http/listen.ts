@@ -99,8 +99,8 @@ export async function listenForClients(options: ClientListenerOptions): Promise<
   });
   const http = new HttpServer(options.http, budget);
   /**
-   * Hands a connection to the gRPC or HTTP server. The handover is queued in the scheduler, because
-   * thousands of clients can send their first bytes at once.
+   * Hands a connection to the gRPC or HTTP server. Thousands of clients can send their first bytes
+   * at once, so the handover is queued in the scheduler to keep them from blocking the event loop.
    */
   const accept = async (socket: Socket, isGrpc: boolean, commonName: string | null) => {
     const drop = (): unknown => socket.destroy();

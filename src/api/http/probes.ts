@@ -55,7 +55,8 @@ export function probes(
     }
   };
   // A member whose data is being replaced fails the readiness check. It passes the liveness check,
-  // because a failure there would cause a restart.
+  // because a supervisor such as Kubernetes would otherwise restart the member in the middle of the
+  // replacement.
   const livenessRead: Check = async () => {
     if (!member.isReplacingData) {
       await localRead((error) => isRefusal(error) || isDataUnavailable(error));
@@ -72,8 +73,8 @@ export function probes(
   };
   const diskSpace: Check = async () => {
     const { isLow, isNeeded, freeBytes } = member.maintenance.disk;
-    // A member whose disk is almost full stays ready if the cluster would have no quorum without
-    // this member. Clients can then still delete keys to free space.
+    // A member whose disk is almost full normally fails this check. It passes if the cluster needs
+    // it for a quorum, so that clients can still connect and delete keys to free space.
     if (isLow && !isNeeded) throw new Error(`disk almost full, ${freeBytes} bytes free`);
   };
 

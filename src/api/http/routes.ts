@@ -73,7 +73,10 @@ export function servedElsewhere(version: string): RequestListener {
   };
 }
 
-/** Handles requests for a replica that is not a member yet. Only the liveness probe succeeds. */
+/**
+ * Handles requests while this process (started with `--join`) is not a member yet. Only the
+ * liveness probe succeeds.
+ */
 export function waitingRoutes(options: ListenerOptions, reason: () => string): RequestListener {
   return createListener(options, async (path, _request, response) => {
     if (/^\/livez(\/|$)/.test(path)) sendText(response, 200, 'ok\n');

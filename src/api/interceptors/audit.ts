@@ -41,7 +41,8 @@ export interface AuditEntry {
 
 /**
  * A log line that reports how many of a user's calls were not recorded because the user had reached
- * the hourly limit. The count covers the time since the previous line of this kind.
+ * the hourly limit (MAX_LIMITED_ENTRIES). The count covers the time since the previous line of this
+ * kind.
  */
 export interface Omission {
   /**

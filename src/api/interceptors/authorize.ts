@@ -94,8 +94,9 @@ export class Authorizer {
     waiting: WaitingCall,
     access = method.access,
   ): Decision {
-    // Diagnostic calls do not wait until the member has applied pending changes of users and roles,
-    // so that the member can report its status even when it cannot apply entries.
+    // A call normally waits until the member has applied pending changes of users and roles.
+    // Diagnostic calls skip this wait, so that the member can report its status even when it cannot
+    // apply entries.
     const isDiagnostic = method.local && access !== 'ROOT';
     if (isDiagnostic || !this.member.auth.isBehind) {
       return this.#decide(access, call, known, waiting);

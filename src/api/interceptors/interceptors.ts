@@ -70,9 +70,9 @@ export class Interceptors {
   constructor(private readonly parts: InterceptorParts) {
     this.#leader = new LeaderMonitor(parts.member, parts.clock);
     this.#slowRequests = new SlowRequests(parts);
-    // End all streams after a restore, as happens when an etcd cluster is restored. Cancelling the
-    // watches would not be enough: clients such as Patroni ignore a cancelled watch, and do not
-    // re-read their keys until they are disconnected.
+    // End all streams after a backup has been restored, so that clients are disconnected just as
+    // they are by a restore in etcd. Cancelling the watches would not be enough: clients such as
+    // Patroni ignore a cancelled watch, and do not re-read their keys until they are disconnected.
     parts.member.onRestored(() => {
       for (const abort of [...this.#aborts]) abort(SERVER_STOPPED);
     });
@@ -93,9 +93,9 @@ export class Interceptors {
         [...streams].map(([path, handler]) => [path, this.#stream(methodAt(path), handler)]),
       ),
       authenticate: (call) => this.parts.authorizer.authenticate(call),
-      // Only these methods may be refused before their request is decoded. Txn is left out because
-      // a transaction may release a lock. Such a transaction is urgent, and cannot be recognized
-      // without decoding it.
+      // An overloaded member may refuse calls of these methods before it decodes their requests.
+      // Txn is left out because a transaction that releases a lock should get through, and the
+      // member cannot recognize such a transaction without decoding it.
       earlyAdmission: new Map([
         [KVService.Put.path, admission],
         [KVService.Range.path, admission],

@@ -213,9 +213,10 @@ export interface OwnedKey {
  * Runs the calls of the services Lock and Election.
  *
  * Calls with the same name and lease use the same key. If this member stalls, a client may retry
- * its call on another member, and the two calls can reach the Raft log in either order. A call that
- * fails normally removes its key. Each call therefore writes the key even if it exists, so that a
- * failing call can tell from the changed mod revision that another call uses the key.
+ * its call on another member, and the two calls can reach the Raft log in either order. When a call
+ * fails, it removes its key, but it must not do so if the other call is using the key. To make that
+ * detectable, each call writes the key even if it already exists. A failing call then sees from the
+ * changed mod revision that another call uses the key.
  *
  * Invariant: once a call has told its client that the key owns the lock or leads the election, the
  * failure of another call never removes that key.
@@ -230,8 +231,8 @@ export class Recipes {
     return unary(method, this.parts.logger, (request, context, requestBytes) => {
       const cancelled = new AbortController();
       context.onCancel(() => cancelled.abort());
-      // Under memory pressure, refuse only blocking calls (Lock and Campaign). Other calls, such as
-      // Unlock, release memory.
+      // Under memory pressure, refuse only the calls that wait (Lock and Campaign). Other calls are
+      // short, and some of them, such as Unlock, free memory by letting a waiting call finish.
       if (method.blocking && !context.budget.mayGrow) throw new StatusError(TOO_MANY_REQUESTS);
       context.budget.charge(recipeBytes(requestBytes));
       const store = new RecipeStore(this.parts, context, cancelled.signal);

@@ -12,9 +12,9 @@ export interface EventStyle {
 }
 
 /**
- * The maximum number of responses cached for the same events. Each watch id needs its own response.
- * A small cache is enough, because most streams number their watches from 0 and thus use the same
- * few ids.
+ * The maximum number of responses cached for the same events. A response contains the watch id, so
+ * each id needs its own response. A small cache is enough, because most streams number their
+ * watches from 0 and thus use the same few ids.
  */
 const KEPT_RESPONSES = 8;
 

@@ -46,8 +46,8 @@ export interface SentWatch extends EventStyle {
 
 /**
  * A transfer sends the events of one large revision, which the member delivers in several parts.
- * The stream sends nothing else in the meantime, because clients join fragments only if no other
- * response is between them.
+ * The stream sends nothing else in the meantime, because clients can reassemble the fragments of a
+ * response only if no other response arrives between them.
  */
 interface Transfer {
   readonly watch: SentWatch;
@@ -120,8 +120,8 @@ export class WatchSender {
    * the sender records the watch as waiting and resumes it later.
    */
   canSend(watch: SentWatch): boolean {
-    // A closed stream can still have watches, because they are cancelled in later turns of the
-    // event loop.
+    // Events can still arrive after the stream has closed, because its watches are cancelled in
+    // later turns of the event loop.
     if (this.isClosed) return false;
     const transfer = this.#transfer;
     const canSend =
@@ -226,8 +226,8 @@ export class WatchSender {
         if (transfer.bytes <= SMALL_RESPONSE_BYTES) return true;
         while (this.#transfer === transfer) {
           // If there is no room even for an empty response, the client has not read its earlier
-          // responses. Take this response out of the queue of `WholeResponses`, and add it again
-          // later.
+          // responses. Take this response out of the queue of `WholeResponses`, so that it does not
+          // hold up other streams, and add it again later.
           if (!this.#hasRoomFor([])) {
             void this.#changed.wait().then(() => this.context.whole.add(response));
             return false;

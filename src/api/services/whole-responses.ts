@@ -20,8 +20,9 @@ export interface WholeResponse {
 }
 
 /**
- * Joins the parts of a large revision for watches without `fragment`, which must receive all events
- * of a revision in one response. Identical watches share the parts, but each joined response is a
+ * Builds the responses for watches without the `fragment` option. Such a watch must receive all
+ * events of a revision in one response, but the member delivers a large revision in parts. This
+ * class joins those parts. Identical watches share the parts, but each joined response is a
  * separate copy. To limit memory, the responses are therefore built one at a time, and no faster
  * than clients read them.
  */

@@ -278,8 +278,9 @@ export class EtcdBackup {
       appliedTerm: FIRST_ENTRY.term,
       revision: this.revision,
       compactRevision: this.#compactRevision,
-      // The member compacts again after it starts, because the earlier compaction may have been
-      // interrupted, and because etcd keeps some deletions that raftkv removes.
+      // Mark the backup's last compaction as unfinished, so that the member repeats it after it
+      // starts. That compaction may have been interrupted. Besides, etcd's compaction keeps some
+      // deletion records that raftkv's compaction removes.
       finishedCompactRevision: NEVER_COMPACTED,
       revisionRecords: this.#revisionRecords,
     };

@@ -38,7 +38,7 @@ export const NOTHING: Listing = {
 
 /**
  * Builds the offer, which tells the other members which backup this member can restore.
- * `--restore-from` takes precedence over `--backup-dir`, unless it names an empty folder.
+ * `--backup-dir` is used only if `--restore-from` is not set or names a folder without backups.
  *
  * Invariant: an offer that has no backup and reports no problem means that both locations are
  * empty. Only such an offer allows the cluster to start without data.

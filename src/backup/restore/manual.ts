@@ -87,8 +87,8 @@ export async function restoreBackup(restore: Restore): Promise<number> {
       return revision;
     });
   } catch (thrown) {
-    // Remove the directories that this call created, innermost first. If one cannot be removed
-    // because it is not empty, another process is using it, so ignore the error.
+    // Remove the directories that this call created, innermost first. Ignore errors, because a
+    // directory that is not empty by now is in use by another process and must stay.
     for (const path of [...missing].sort().reverse()) await rmdir(path).catch(() => undefined);
     throw thrown;
   }

@@ -21,7 +21,10 @@ const RETRY_BACKOFFS_MS = [200, 1_000];
  * many backups as --backup-retention can keep.
  */
 const MAX_LISTING_BYTES = 64 * 1024 * 1024;
-/** Each page counts as at least this many bytes, so that the number of pages is limited too. */
+/**
+ * Each page of a listing counts as at least this many bytes towards MAX_LISTING_BYTES, so that the
+ * number of pages is limited too.
+ */
 const MIN_PAGE_BYTES = 32 * 1024;
 const MAX_PROBLEM_LENGTH = 400;
 /**
@@ -247,7 +250,8 @@ export class BackupBucket implements FileStore {
       ending.abort();
       signal.throwIfAborted();
       const error = asError(thrown);
-      // An error with a `syscall` property comes from the local disk, so it is not a BucketError.
+      // Network errors are already wrapped at this point, so an error with a `syscall` property
+      // comes from the local disk. Do not report it as a BucketError.
       if (error instanceof RaftkvError || 'syscall' in error) throw error;
       const status = error instanceof RequestError ? error.status : undefined;
       throw new BucketError(this.describeLocation(name), error.message, status);

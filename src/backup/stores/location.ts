@@ -114,12 +114,12 @@ async function requireTrueName(path: string, file: ListedFile, files: FileStore)
     );
   }
   // Both the file's name and its content list the timelines that this backup supersedes (`after`).
-  // A restore skips the backups of every timeline that the name lists. So if a timeline is listed
-  // only in the name, and the store has backups of that timeline, reject the file.
+  // A restore skips the backups of every timeline that the name lists, so a wrong name could hide
+  // newer backups. Reject the file if the store has backups of a timeline that only the name lists.
   //
-  // A correct name can fail this check too, because `timelinesBefore` also puts timelines into the
-  // name that ran concurrently with the backup's timeline. That is acceptable, because an operator
-  // has to choose between concurrent timelines anyway.
+  // A correct name can fail this check too. If another timeline ran at the same time as the
+  // backup's timeline, `timelinesBefore` adds it to the name but not to the content. Rejecting such
+  // a file is acceptable, because an operator has to choose between concurrent timelines anyway.
   const unproven = claimed.after.filter((id) => !found.after.includes(id));
   if (file.isNamed || unproven.length === 0) return;
   const stored = scheduledAmong((await files.list()) ?? []);

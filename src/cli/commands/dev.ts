@@ -228,7 +228,8 @@ export const dev = defineCommand({
     await prepare(directory, layouts, flags);
     const interrupted = interruption();
     const script = process.argv[1] ?? '';
-    // Outside a project that has installed raftkv, npx would download a package with that name.
+    // The commands that we print use `npx raftkv` only if the current project has installed raftkv.
+    // Elsewhere, npx would download a package with that name.
     const raftkv = fs.existsSync('node_modules/raftkv')
       ? 'npx raftkv'
       : SHELL.run + relative('', fs.realpathSync(script));

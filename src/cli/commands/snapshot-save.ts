@@ -226,7 +226,7 @@ function receive(
 async function selectLatest(globals: Globals, options?: CallOptions): Promise<Globals> {
   if (globals.endpoints.length === 1) return globals;
   const { answers, failures } = await askForStatus(globals, globals.endpoints, options);
-  // Voters come first, because a learner that was added by hand refuses to send a snapshot.
+  // Prefer voters, because a learner added with `member add --learner` refuses to send a snapshot.
   const [latest] = answers.toSorted(
     ({ answer: a }, { answer: b }) =>
       Number(a.isLearner) - Number(b.isLearner) ||

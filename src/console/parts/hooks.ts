@@ -11,8 +11,9 @@ const RETRY_MS = 2_000;
  * Returns the latest value that `follow` has yielded. If `follow` has failed since then, the result
  * also contains the error message.
  *
- * `follow` starts again when one of `inputs` changes, and after a failure. It is suspended while
- * the page is hidden, because a browser opens only six connections to a member across all tabs.
+ * `follow` starts again when one of `inputs` changes, and after a failure. It is stopped while the
+ * browser tab is hidden, because each watch occupies a connection, and a browser opens only six
+ * connections to a member across all tabs.
  */
 export function useFollowed<Value>(
   follow: (signal: AbortSignal) => AsyncIterable<Value>,

@@ -36,8 +36,9 @@ import { callBack, type Claim, createClaim, Participant, supervise, WorkControl 
  */
 
 /**
- * The number of items is limited because each round of rebalancing reads all of them, and because
- * all of a replica's keys are deleted at once when its lease ends.
+ * The number of items is limited for two reasons. Each round of rebalancing reads all items. And
+ * when a replica's lease ends, the cluster deletes the keys of all its items at once, which delays
+ * other requests.
  */
 const MAX_ITEMS = 20_000;
 const MAX_ITEM_LENGTH = 1_000;
@@ -224,8 +225,9 @@ class ItemOwner {
   readonly #itemPrefix: string;
   readonly #keys: LiveMap<string>;
   /**
-   * The items that this replica owns. A released item stays in this map until `#keys` shows that
-   * its key is gone. Otherwise the outdated key would make the replica start the item's work again.
+   * The items that this replica owns. A released item stays in this map until its key has
+   * disappeared from `#keys`, the local copy of the keys. If the item were removed earlier, the
+   * replica would mistake that key for a newly acquired item and start the work again.
    */
   readonly #owned = new Map<string, OwnedItem>();
   /** Caches the replicas' decoded item lists, because each round needs all of them. */
@@ -364,8 +366,9 @@ class ItemOwner {
   async #round(): Promise<Operations> {
     const { id, leaseId: lease } = this.lease;
     const key = this.#replicaPrefix + id;
-    // Each replica's share of the items is computed from the item lists that the replicas have
-    // published, so that all replicas get the same result.
+    // All replicas must compute their shares of the items from the same input, namely the item
+    // lists that are stored in the cluster. So move no items until this replica's latest list has
+    // been stored.
     const published = this.#keys.get(key);
     const writes = published === encodeList(this.#listed) ? await this.#moveItems() : [];
     // If this replica is closing, it publishes an empty list. The other replicas can then take over

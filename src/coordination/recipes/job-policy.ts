@@ -31,13 +31,14 @@ const MIN_CATCH_UP_WINDOW_MS = 10_000;
 const MAX_CONCURRENCY = 100;
 /**
  * The job's cursor (the time up to which ticks have been handled) and the replicas' clock readings
- * are written at least this often, even if no tick is due. This keeps the cursor recent, so that a
- * changed schedule does not run ticks from long ago.
+ * are written at least this often, even if no tick is due. A job runs every tick between its cursor
+ * and the present. If the cursor were old and the application changed the schedule, the job would
+ * run the new schedule's ticks from long ago.
  */
 const CHECKPOINT_MS = 10 * 60_000;
 /**
- * The maximum number of failed ticks that a job keeps. It is limited because the job may have to
- * record all of them in one transaction.
+ * The maximum number of failed ticks that a job keeps. After a restore, the job may give up on this
+ * many ticks at once, and their records must fit into one transaction.
  */
 export const MAX_FAILED_TICKS = 100;
 export const NO_RESULT = 'the process that ran the tick ended or lost its lease';
@@ -224,8 +225,9 @@ export function readingsByHost({ clocks }: JobState): Stored<Reading>[][] {
 }
 
 /**
- * Returns the latest time that has been reached on a majority of hosts, according to their clock
- * readings. Returns undefined if too few hosts have published a reading since the last restore.
+ * Returns the latest time that the clocks of a majority of hosts have reached, according to their
+ * published readings. A tick is due when this time reaches the tick's scheduled time. Returns
+ * undefined if too few hosts have published a reading since the last restore.
  */
 export function agreedTime(state: JobState, now: number): number | undefined {
   const timeSinceRestore = (reading: Stored<Reading>): number =>

@@ -48,8 +48,9 @@ import {
 } from './work.js';
 
 /**
- * If no other host has published a clock reading, a replica waits this long for one before it
- * trusts its own clock.
+ * A tick is due when the clocks of a majority of hosts have reached it. If no other host has
+ * published a clock reading, a replica waits this long for one before it relies on its own clock
+ * alone.
  */
 const ALONE_MS = 3_000;
 const MAX_BACKOFF_MS = 10 * 60_000;
@@ -113,9 +114,10 @@ export class JobRunner extends Participant {
    */
   #aloneUntil: number | undefined;
   /**
-   * The time at which this replica noticed that the cluster was restored. It is set only if no
-   * other host has published a clock reading. Ticks that are scheduled after this time cannot have
-   * run before the restore.
+   * The time at which this replica noticed that the cluster was restored from a backup. After a
+   * restore, the job gives up on the ticks that may already have run, and a tick that is scheduled
+   * after this time is not one of them. The field is set only if no other host has published a
+   * clock reading.
    */
   #restoreSeenAt: number | undefined;
   /** Aborting this controller wakes the loop if it is waiting for a change. */
@@ -152,8 +154,8 @@ export class JobRunner extends Participant {
     const { context, keys } = this;
     this.#aloneUntil = undefined;
     this.#restoreSeenAt = undefined;
-    // Deletes this replica's clock reading. A reading that is no longer updated would hold back the
-    // time that the hosts agree on.
+    // Deletes this replica's clock reading. Ticks become due only when the readings of a majority
+    // of hosts have reached them, so a reading that is no longer updated could delay ticks.
     const withdrawClock = ({ repeatable }: Operation) =>
       context.client.del(keys.clocks + lease.id, {}, repeatable);
     await this.runWhileLeased(lease, [this.closed], async (operation) => {
@@ -197,9 +199,10 @@ export class JobRunner extends Participant {
     const now = process.unixMs();
     const publishInMs = clockDueAt(policy.schedule, state, lease.id, now) - now;
     if (publishInMs <= 0) {
-      // A new job starts at the time of its first clock readings. So for a new job, publish the
-      // time at which `job()` was called instead of the current time. Otherwise the job would miss
-      // a tick that became due while this replica was waiting for the cluster to answer.
+      // A new job takes its start time from the first clock readings that its replicas publish, and
+      // never runs ticks from before that time. A tick may have become due since `job()` was
+      // called, while this replica was waiting for the cluster. To include that tick, the first
+      // reading for a new job is the time of the `job()` call instead of the current time.
       const ageMs = this.#newSince === undefined ? 0 : Math.ceil(clock.now() - this.#newSince);
       const time = now - ageMs;
       const stamp = JSON.stringify({ time, clusterId: state.clusterId, host: process.host });
@@ -483,7 +486,8 @@ class Attempt {
       onAbort(lease.signal, () => control.lose(lease.signal.reason)),
       onAbort(closed, () => {
         control.abort(closed.reason);
-        // Record the handover at once, because the process may be killed before the work stops.
+        // An attempt that `close()` interrupts does not count toward `maxAttempts`. Write the
+        // reduced count at once, because the process may be killed before the work stops.
         if (control.lost.aborted || handovers >= MAX_FREE_HANDOVERS) return;
         this.#handover = this.#writeOnce(this.#update(attempt - 1, handovers + 1));
       }),

@@ -19,7 +19,8 @@ import { RESERVED, RUN_KEYS } from './own-keys.js';
  *   failed/<tick>             the tick was given up
  *
  * A tick that is done has no key, and neither does a tick that has not begun. So the number of keys
- * does not depend on the frequency or the age of the job, and recording a success needs no space.
+ * does not depend on the frequency or the age of the job. Recording a success only deletes keys,
+ * and therefore needs no free space in the cluster.
  *
  * Invariant: to begin a tick or give up on one, a replica must compare-and-swap the cursor in the
  * same transaction. These decisions are therefore serialized across replicas.
@@ -27,8 +28,9 @@ import { RESERVED, RUN_KEYS } from './own-keys.js';
 
 /**
  * If the revision has grown by more than this amount per millisecond, the cluster must have been
- * restored. A busy cluster reaches only about 25 writes per millisecond, whereas a restore derives
- * the new revision from the clock, at 100 revisions per millisecond.
+ * restored from a backup. A busy cluster reaches only about 25 writes per millisecond. A restore,
+ * however, makes the revision jump to a value that is derived from the current time, at 100
+ * revisions per millisecond.
  */
 const MAX_WRITES_PER_MS = 50;
 const CLOCK_TOLERANCE_MS = 2_000;

@@ -99,8 +99,9 @@ export async function enqueue(
   also: Txn['success'] = [],
 ): Promise<QueuePosition> {
   const key = keyIn(rule, lease);
-  // If the lock has one permit and every older key is a blocker, only the new key's predecessor
-  // matters. Read the predecessor here, to save a request in `waitForOwnership`.
+  // If the lock has one permit and the store has no `blockers` method to filter the keys, the
+  // client only has to wait for the key directly ahead of its own. Read that predecessor here, to
+  // save a request in `waitForOwnership`.
   const readsPrevious = rule.permits === 1 && !store.blockers;
   const oldest = readKeys(rule, { sortOrder: 'ASCEND', limit: rule.permits });
   // The two newest keys are the key just created and its predecessor. Read them before the

@@ -37,8 +37,9 @@ const DEFAULT_KEEP_MS = 48 * 60 * 60 * 1_000;
 /** The maximum lease TTL in etcd. */
 const MAX_KEEP_MS = 9e12;
 /**
- * A lease's sharing period, as a fraction of its TTL. The same fraction limits how far the TTL of a
- * shared lease may exceed a record's `keepMs`.
+ * New records may be attached to a shared lease during this fraction of its TTL (the sharing
+ * period). The same fraction limits how far the TTL of a shared lease may exceed a record's
+ * `keepMs`.
  */
 const SHARING_FRACTION = 0.05;
 /**

@@ -128,7 +128,8 @@ async function runMember(
     signal,
     discover: typeof discover === 'function' ? discover : undefined,
     // Derive the first revision from the clock. An embedded cluster can lose all its data in normal
-    // use, and fencing tokens, which are revisions, must keep increasing even then.
+    // use, for example if all its replicas use temporary directories. Applications use revisions as
+    // fencing tokens, so a new cluster must start above the revisions of the lost one.
     firstRevision: () => raisedRevision(0, Date.now(), logger),
     onRejoined: () => server && nodes.serve(server),
     onFailure: (error) => failed.abort(error),
@@ -155,8 +156,8 @@ async function runMember(
     throw failure;
   }
   // `handOver` may transfer the leadership and have another replica replace this member as a voter.
-  // That can take seconds, so drain the nodes only afterwards. Until then, the nodes of other
-  // processes can still use the member.
+  // That can take seconds. Call `drain`, which stops the nodes from sending calls, only afterwards,
+  // so that other processes can use the member in the meantime.
   await server.member.selfManagement.handOver(await nodes.hasSuccessor());
   await nodes.drain();
   await server.stop();

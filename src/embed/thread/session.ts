@@ -117,8 +117,8 @@ export class NodeSession {
   }
 
   /**
-   * The object that represents this connection in the memory budget. A new one is created after an
-   * eviction, and when a new member starts.
+   * The object that represents this connection in the memory budget. A new one is created after the
+   * budget has evicted the node, and after the server has restarted its member with a new budget.
    */
   get #connection(): ChargedConnection {
     const budget = this.parts.budget();
@@ -216,8 +216,8 @@ export class NodeSession {
       hasRoom: (bytes) => {
         if (call.budget.hasRoom(bytes)) return true;
         // Wait for room in the memory budget. If the node is already behind in reading its
-        // responses, also wait for it to catch up. `needsNode` is computed only once, so that a
-        // node that falls behind later cannot block the other clients in the budget's queue.
+        // responses, also wait for it to catch up. Decide this once, when the wait begins. If the
+        // node falls behind only later, the stream is still woken as soon as the budget has room.
         const needsNode = memory.isSlow(this.frames.queuedBytes);
         const isOver = (): boolean =>
           call.budget.isCancelled || (needsNode ? call.budget : memory).hasRoom(bytes);

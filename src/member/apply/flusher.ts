@@ -11,8 +11,9 @@ const FLUSH_POLL_MS = 100;
  */
 export const FLUSH_INTERVAL_MS = 500;
 /**
- * A flush starts when the unflushed changes reach this size. The size is small, because long-lived
- * records move to V8's old generation, where only a full garbage collection can free them.
+ * A flush starts when the unflushed changes reach this size. The size is small, so that the records
+ * are flushed and freed soon. Records that stay in memory for long move to V8's old generation,
+ * where only a full garbage collection can free them.
  */
 const FLUSH_BYTES = 512 * 1024;
 /**

@@ -100,8 +100,8 @@ export class Autopilot {
   #dueVoters(members: readonly ObservedMember[]): ObservedMember[] | null {
     const { clock, electionTimeoutMs } = this.context;
     // Do not change the voters while a member runs 0.2.0, which cannot read the entry of a joint
-    // change. This build never connects to such a member, but a later leader that runs 0.3.0 would
-    // send it the entry.
+    // change. This build never connects to such a member. But a member that runs 0.3.0 could become
+    // the leader later, and would then send the entry to the 0.2.0 member.
     if (members.some(isOutdated)) return null;
     const isNew = clock.now() - this.#watchingSince < electionTimeoutMs;
     if (isNew && !members.every(({ isHealthy }) => isHealthy)) return null;
@@ -137,8 +137,9 @@ export class Autopilot {
   #observe(): ObservedMember[] {
     const { memberId, clock, consensus, electionTimeoutMs, members } = this.context;
     const now = clock.now();
-    // Start watching again in a new term, or if the last observation was long ago. In the second
-    // case this process may have been suspended, which would make the other members appear silent.
+    // Measure silence and stalls from zero again in a new term, or if the last observation was long
+    // ago. In the second case this process may have been suspended, which would make the other
+    // members appear silent.
     if (this.#term !== consensus.term || now - this.#watchedAt > 2 * electionTimeoutMs) {
       this.#term = consensus.term;
       this.#watchingSince = now;

@@ -139,8 +139,8 @@ export class MemberIdentity implements ClusterIdentity {
    *
    * Incarnations in unapplied entries count too. After a crash, recent entries may stay unapplied
    * until a leader is elected, and an outdated peer must be kept out of that election. Even
-   * uncommitted entries are safe to use, because a member records an incarnation in its data
-   * directory before it publishes it.
+   * uncommitted entries are safe to use. A member records each incarnation in its data directory
+   * before it proposes the entry, so no entry can make an up-to-date directory look outdated.
    */
   latestIncarnation(peer: bigint): Incarnation | undefined {
     const { consensus, lastApplied } = this.context;
@@ -191,9 +191,10 @@ export class MemberIdentity implements ClusterIdentity {
   }
 
   /**
-   * Detects a caller that the cluster has forgotten. Such a caller has this cluster's data, yet
-   * this member, although up to date, has no record that the caller was ever added or removed. In
-   * that case, the method reports the caller to `onDivergence` and returns true.
+   * Detects a caller that the cluster has forgotten. Such a caller has this cluster's timeline ID,
+   * so it must once have been a member. Yet this member, which is an up-to-date leader, has no
+   * record that the caller was ever added or removed. In that case, the method reports the caller
+   * to `onDivergence` and returns true.
    */
   reportIfForgotten({ fromId: caller, timeline }: PeerCredentials): boolean {
     const { consensus, kv } = this.context;
@@ -219,10 +220,10 @@ export class MemberIdentity implements ClusterIdentity {
    * Called when a peer claims to know a later incarnation of this member. Stops the member, but
    * does not mark its data directory as refused.
    *
-   * If the cluster has already accepted this incarnation, the member stops only if the peer has a
-   * leader and the member has none. Without this condition, a single peer could stop a working
-   * majority during an election. Ignoring a claim is safe, because the peer repeats the claim with
-   * each connection.
+   * If the cluster has already accepted the running incarnation, the member stops only if the peer
+   * has a leader and the member has none. Without this condition, a single peer could stop a
+   * working majority during an election. Ignoring a claim is safe, because the peer repeats the
+   * claim with each connection.
    */
   #onLaterIncarnationClaimed(peer: bigint, peerHasLeader: boolean): void {
     const { clock, heartbeatIntervalMs, kv, consensus } = this.context;

@@ -124,8 +124,8 @@ export class Checkpoints {
     if (lease.expiresAt <= now || this.#clearing.has(lease)) return false;
     const maxUnrecordedMs = Math.min(
       MAX_UNRECORDED_INTERVALS * this.#intervalMs,
-      // Clients renew after a third of the TTL, so a lease that is renewed regularly never reaches
-      // this threshold.
+      // Clients renew after a third of the TTL, so a lease that is renewed regularly never uses up
+      // half of its TTL.
       ttlMs / 2,
       // A new leader takes checkpoints more often, because the next election may follow soon.
       (now - this.#termBegunAt) / 4,

@@ -72,8 +72,8 @@ export class Leases {
     const { electionTimeoutMs, maxLeasesPerUser = 0 } = this.context;
     // As in etcd, a lease lasts at least 1.5 election timeouts, so that it outlives an election.
     const minimum = Math.ceil((1.5 * electionTimeoutMs) / 1000);
-    // Leave it to the state machine to reject a TTL that is too large. The state machine checks
-    // alarms first, and an alarm's error must take precedence over the error about the TTL.
+    // Leave it to the state machine to reject a TTL that is too large. If an alarm is active too,
+    // the client must get the error about the alarm, and the state machine checks alarms first.
     const requested = Math.min(ttlSeconds, MAX_LEASE_TTL_SECONDS + 1);
     const granted = {
       ttlSeconds: Math.max(minimum, requested),
@@ -254,8 +254,8 @@ export class Leases {
 
   /**
    * A positive random number, as in etcd. It always has 16 hexadecimal digits. The coordination
-   * recipes put lease ids into the names of their keys. They rely on the fixed length to recognise
-   * such a key even after the key was attached to another lease.
+   * recipes put lease ids into the names of their keys. The fixed length lets them recognise such a
+   * key by its name alone, even after the key was attached to another lease.
    */
   #randomId(): LeaseId {
     const { random } = this.context;

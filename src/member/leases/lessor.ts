@@ -92,7 +92,8 @@ export class Lessor {
    * Whether all requests are renewals that can be answered before the entries up to `readIndex` are
    * applied. As in etcd, answering early lets clients renew their leases while a large command is
    * applied. Answering early is not allowed if an unapplied entry may grant or end one of the
-   * leases, because a follower may already have acknowledged that entry to a client.
+   * leases, because a follower may already have applied that entry and returned its result to a
+   * client.
    */
   #canRenew(requests: readonly LeaseTimeRequest[], readIndex: number): boolean {
     const { kv, consensus, lastApplied } = this.context;

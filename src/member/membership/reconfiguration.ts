@@ -235,8 +235,9 @@ export function checkReconfiguration(
     if (!target) return 'MEMBER_NOT_FOUND';
     const matchIndex = view.peerMatchIndex(change.id) ?? Infinity;
     const isBehind = matchIndex < IN_SYNC_PART * view.lastIndex;
-    // Do not promote a learner that has announced that it is stopping. It would stop without
-    // waiting to be demoted again, and leave the cluster with a voter that is down.
+    // Do not promote a learner that has announced that it is stopping. That learner may already
+    // have decided that it need not wait for a demotion. It would then stop at once, and the
+    // cluster would have a voter that is down.
     if (isBehind || target.management?.isStopping) return 'MEMBER_LEARNER_NOT_READY';
   }
   if (!isStrict) return null;

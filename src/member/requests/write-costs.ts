@@ -25,9 +25,9 @@ export function estimateCost(
   if (!write) return NO_COST;
   const cost = kv.costOf(write);
   if (cost.refusal === null && weighWrite(cost) === 1) return cost;
-  // Report no cost for a caller without permission, because the cost would reveal the size of keys.
-  // Do not deny the write here, because this member's users and roles may be outdated. Permissions
-  // are enforced when the write is applied.
+  // Report no cost for a caller without permission, because the cost would reveal how much data is
+  // stored under keys that the caller may not access. Do not deny the write here, because this
+  // member's users and roles may be outdated. Permissions are enforced when the write is applied.
   return isPermitted(kv, write, caller) ? cost : NO_COST;
 }
 

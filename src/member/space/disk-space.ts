@@ -105,8 +105,8 @@ export class DiskSpace {
     const { configuration } = consensus;
     const canLeave = hasQuorum(configuration, (id) => withSpace.includes(id));
     const now = clock.now();
-    // The silence of other voters counts only while this member has a leader. If it has no leader,
-    // this member itself may be the one that is cut off.
+    // Count voters that do not answer as down only while this member has a leader. If it has no
+    // leader, this member itself may be the one that is cut off.
     const isSilent = isExhausted && !canLeave && consensus.hasActiveLeader();
     this.#silentSince = isSilent ? (this.#silentSince ?? now) : null;
     const areDown = now - (this.#silentSince ?? now) >= TIMEOUTS_UNTIL_DOWN * electionTimeoutMs;

@@ -49,8 +49,9 @@ export class SpaceReclaimer {
   ) {}
 
   /**
-   * The free disk space. Space that the current step occupies only temporarily is counted as free,
-   * because otherwise a step could raise an alarm or stop the member.
+   * The free disk space. While a step rewrites files, it temporarily uses extra space. That space
+   * is counted as free, because otherwise the step could trigger the alarm NOSPACE or stop the
+   * member.
    */
   async freeBytes(): Promise<number> {
     const earlierStep = this.#step;

@@ -213,8 +213,8 @@ function* voters({ members, wantedVoters, hasMajority, needed }: Cluster): Gener
  * grouped by host instead.
  *
  * If no member has a zone, the report is made only if the cluster spans several hosts and at least
- * two voters share a host. Otherwise the report would add nothing to the summary of the cluster's
- * health.
+ * two voters share a host. With only one host, or with at most one voter per host, the report would
+ * add nothing to the summary of the cluster's health.
  */
 function* zones({ zones: all, tolerance }: Cluster): Generator<Finding> {
   const isShared = all.length > 1 && all.some(({ voters }) => voters > 1);
@@ -236,8 +236,9 @@ function* versions({ reports }: Cluster): Generator<Finding> {
 }
 
 /**
- * Reports addresses that discovery returns but that belong to no known member. The check is skipped
- * while a member is down, because such an address may belong to that member.
+ * Reports the problems that members have found with their `--join` addresses, such as an address
+ * that does not answer. The check is skipped while a member is down, because a silent address may
+ * simply belong to that member.
  */
 function* discovery({ members, reports }: Cluster): Generator<Finding> {
   if (reports.length < members.length) return;

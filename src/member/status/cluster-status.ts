@@ -89,8 +89,9 @@ export class StatusReporter {
     const ownLeader = statuses[known.findIndex(({ id }) => id === consensus.leaderId)];
     const leader = [ownLeader, ...answers].find((status) => status?.health);
     const canCommit = (leader?.health?.tolerance ?? -1) >= 0;
-    // If no leader can commit, use the configuration of the member with the latest log, because
-    // only that member is sure to get the votes of all members that answer.
+    // If no leader can commit, report the configuration of the member with the most up-to-date log.
+    // That member is the most likely next leader, because all members that answer could vote for
+    // it.
     const latest = canCommit ? leader : answers.find((status) => status.voters.length > 0);
     const incoming = latest?.voters ?? configuration.voters;
     const outgoing = latest?.outgoingVoters.length ? latest.outgoingVoters : incoming;

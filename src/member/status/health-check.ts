@@ -49,8 +49,9 @@ export class HealthCheck {
       if (health === undefined || clock.now() >= at + limitMs) return health;
       const isWaiting = allMemberIds(consensus.configuration).some(isAwaited);
       const isComplete = clock.now() >= entry.at + limitMs || !isWaiting;
-      // If the majority seems to be lost, keep polling until the time limit. After a suspension of
-      // this process, all other members seem to have failed until their replies have been read.
+      // If the majority seems to be lost, keep polling until the time limit. This process may just
+      // have been suspended. In that case, all other members seem to have failed until it has read
+      // their replies.
       if (isComplete && health.tolerance >= 0) return health;
     }
   }

@@ -100,8 +100,9 @@ function readRange(
     const wasKnown = recent.has(revision);
     const all = recent.at(log, revision);
     const matching = all?.filter((event) => watch.matches(event.key, event.isDelete));
-    // `all` is null for a large revision. Unless that result was cached, finding it out may have
-    // taken a whole turn, so charge a whole turn to the budget.
+    // `all` is null for a large revision. To find out that a revision is large, `recent.at` reads
+    // up to a whole turn's worth of changes. Charge those to the budget, unless the result was
+    // cached.
     budget.spend(all?.length ?? (wasKnown ? 1 : TURN_CHANGES), 0);
     if (matching === undefined || (prevKv && hasLargePrevKvs(matching))) {
       return revision === watch.next ? null : { events, through: revision - 1 };

@@ -196,8 +196,8 @@ interface Revision {
 /**
  * Caches the events of the most recently read revisions. Watches that fell behind together catch up
  * together, so each event is read and encoded once for all of them. The hub empties the cache when
- * no unsynced watch is left, because an event is a view into a buffer and can retain much more
- * memory than its own size.
+ * no unsynced watch is left, because an event refers to a slice of a larger buffer, and keeps that
+ * whole buffer in memory.
  */
 export class RecentEvents {
   readonly #revisions = new SeededMap<number, Revision>();

@@ -26,9 +26,9 @@ const MAX_UNANSWERED_CHUNKS = 20;
 const TIMEOUTS_UNTIL_DOWN = 3;
 
 /**
- * Whether the peer has replied recently. The leader sends no snapshot to a silent peer. The
- * transfer would stall, and while a snapshot is open, the leader cannot free the disk space of
- * deleted data.
+ * Whether the peer has replied recently. The leader sends no snapshot to a silent peer, because the
+ * transfer would stall with the snapshot open. An open snapshot keeps the leader from freeing the
+ * disk space of deleted data.
  */
 export function isResponding({ ports, options }: Raft, { lastAckAt }: Progress): boolean {
   return ports.clock.now() - lastAckAt < TIMEOUTS_UNTIL_DOWN * options.electionTimeoutMs;

@@ -99,8 +99,8 @@ export async function answerRequestVote(
   const reply = raft.guard(() => handleRequestVote(raft, args));
   if (!reply) return null;
   await raft.disk.untilHardStateSaved();
-  // Send no reply if the term has ended during the write, because a leader elected with this vote
-  // would have to step down immediately.
+  // If this member has moved on to a later term during the write, do not send the vote. A candidate
+  // that won the old term with this vote would have to step down immediately.
   return raft.stopped || (reply.voteGranted && !args.preVote && raft.currentTerm !== args.term)
     ? null
     : reply;

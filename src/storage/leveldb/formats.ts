@@ -104,8 +104,9 @@ export function usedFiles(
  * and lie within `bounds`. LevelDB parses blocks without verifying their checksums, and can abort
  * the process when it reads a malformed one.
  *
- * This function checks the structure instead of the block checksums, because records have their own
- * checksums and a damaged value in a deleted record does no harm.
+ * This function does not verify the block checksums either. They would also reject a table in which
+ * only the value of a deleted record is damaged, which does no harm. Damage to any other value is
+ * detected by that record's own checksum.
  */
 export function isWellFormedTable(table: Buffer, bounds: TableBounds): boolean {
   try {

@@ -28,8 +28,9 @@ export async function withNewestManifest<T>(location: string, open: () => Promis
       return await open();
     } catch (thrown) {
       failure = thrown;
-      // Try an older MANIFEST only after a corruption error. With any other error, the newer
-      // MANIFEST may be intact, and opening the database with an older one would destroy it.
+      // Try an older MANIFEST only after a corruption error. After any other error, the newer
+      // MANIFEST may be intact, and LevelDB would destroy that MANIFEST if it opened the database
+      // with an older one.
       if (errorCode(asError(thrown).cause) !== 'LEVEL_CORRUPTION') break;
     }
   }

@@ -63,8 +63,8 @@ export class Network {
   readonly #endpoints = new Map<MemberId, Endpoint>();
   /**
    * The identities that were registered with `identify`, by machine. When two processes connect,
-   * they compare their incarnations. The comparison is skipped if either machine is missing from
-   * this map.
+   * they compare their incarnations (see MemberIdentity) to detect a member that runs on an
+   * outdated data directory. The comparison is skipped if either machine is missing from this map.
    */
   readonly #incarnations = new Map<
     Machine,
@@ -171,8 +171,8 @@ export class Network {
       : [];
     call.isLost = delays.length === 0;
     const { repairs } = links;
-    // The real transport never duplicates a message. Forwarded proposals depend on that guarantee,
-    // so the simulation does not duplicate them. It may duplicate any other message.
+    // The simulation may duplicate any message except a forwarded proposal, which the leader would
+    // append twice. The real transport never duplicates a message.
     for (const delayMs of rpc === 'forwardProposals' ? delays.slice(0, 1) : delays) {
       scheduler.arriveAt(to, delayMs, rpc, () => {
         // Drop a TimeoutNow that was sent before the links were repaired. It would start an
