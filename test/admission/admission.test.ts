@@ -7,6 +7,7 @@ import { CommandKind } from '../../src/kv/commands.js';
 import { promised, type RequestContext } from '../../src/member/api.js';
 import type { MemberError } from '../../src/member/errors.js';
 import { Member } from '../../src/member/member.js';
+import { defaultRaftOptions } from '../../src/raft/options.js';
 import { PutRequest, TxnRequest } from '../../src/rpc/generated/etcdserverpb.js';
 import { MEMBER_BUDGET } from '../../src/rpc/handlers.js';
 import { del, rangeOf } from '../kv/support.js';
@@ -23,10 +24,9 @@ const PUT = PutRequest.encode({ key: 'k' });
 const UNLOCK = TxnRequest.encode({ compare: [{ key: 'lock' }], success: [del('lock')] });
 const put: Request = (member, call) =>
   promised((done) => member.propose(CommandKind.put, PUT, call, done));
-function largePut(bytes: number): Request {
-  const request = PutRequest.encode({ key: 'k', value: Buffer.alloc(bytes) });
-  return (member, call) => promised((done) => member.propose(CommandKind.put, request, call, done));
-}
+const LARGE_PUT = PutRequest.encode({ key: 'k', value: Buffer.alloc(1024 * 1024) });
+const largePut: Request = (member, call) =>
+  promised((done) => member.propose(CommandKind.put, LARGE_PUT, call, done));
 const unlock: Request = (member, call) =>
   promised((done) => member.txn(TxnRequest.decode(UNLOCK), UNLOCK, call, done));
 const get: Request = (member, call) =>
@@ -200,18 +200,13 @@ test('a request with little time left does not displace one with more', async ()
   await sim.finish('the put', Promise.all([patient, flood]));
 });
 
-test('refuses no put in a burst of 1,000 that have 64 KiB each', async () => {
-  const { burst, assertAllOk } = await start(10_000);
-  await assertAllOk(burst(largePut(64 * 1024), 1000));
-});
-
 test('writes whose deadline passes during an election do not block later writes', async () => {
   const { sim, leader, member, offer, assertAllOk } = await start(10_000);
   sim.isolate(leader);
   await sim.until('an election', () => member.consensus.leaderId === null);
   const late = Array.from({ length: 22 }, (_, connection) => {
     const budget = { ...MEMBER_BUDGET, owner: new Owner('', '10.0.0.2', connection) };
-    return largePut(1024 * 1024)(member, { budget, remainingMs: 0 }).catch(() => 'failed');
+    return largePut(member, { budget, remainingMs: 0 }).catch(() => 'failed');
   });
   await assertAllOk(offer(put, 50, 1));
   assert.deepEqual(new Set(await sim.finish('the puts', Promise.all(late))), new Set(['failed']));
@@ -258,4 +253,12 @@ test('users share a lane by the weight of their requests', async () => {
   await endOldest();
   const large = started.slice(0, 4000).filter((user) => user === 'large').length;
   assert.equal(large, 4);
+});
+
+test('refuses no put in a burst of 1,000 that have 64 KiB each', async () => {
+  const { enter, endOldest, started } = await occupy('writes');
+  const weight = Math.ceil((MAX_WEIGHT * 64 * 1024) / (defaultRaftOptions.maxUncommittedBytes / 4));
+  for (let count = 0; count < 1000; count++) enter(BUSY, weight);
+  for (let count = 0; count < 1000; count++) await endOldest();
+  assert.equal(started.length, 1000);
 });

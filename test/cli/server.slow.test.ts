@@ -69,8 +69,12 @@ test(
       'the member serves',
       async () => (await command([endpoints, 'get', 'k'])).code === 0,
     );
+    const otherPorts = [
+      '--listen-client-urls=http://127.0.0.1:0',
+      `--listen-peer-urls=http://127.0.0.1:${await freePort()}`,
+    ];
     await assertRejects(
-      [...argsOf('n1').slice(0, 1), '--name=n1', '--listen-client-urls=http://127.0.0.1:0'],
+      [...argsOf('n1').slice(0, 1), '--name=n1', ...otherPorts],
       1,
       /^raftkv: data directory .* is in use by another process; stop it first/,
     );
