@@ -87,7 +87,7 @@
 # Number of applied entries after which the log is truncated. Large entries cause an earlier truncation. With a lower value, the member uses less memory.
 # snapshot-count: 10000
 
-# Number of applied entries to keep in memory so that a follower that is down can catch up without a snapshot.
+# Number of applied entries to keep in memory so that a follower that is down can later catch up without a snapshot.
 # snapshot-catchup-entries: 5000
 
 # Disable fsync. Use it only for tests, because a crash of the machine then loses acknowledged writes and votes.
@@ -190,7 +190,7 @@
 # Before serving clients, check that this member has the same data as the other members. The member does not start if the data differs.
 # initial-corrupt-check: false
 
-# Interval at which the leader compares all data across the members, such as 12h. If the data differs, the leader raises the CORRUPT alarm. 0s disables the check.
+# Interval, such as 12h, at which the leader compares all data across the members. If the data differs, the leader raises the CORRUPT alarm. 0s disables the check.
 # corrupt-check-time: 0s
 
 # Make the leader periodically compare the data that the members kept after compaction. Set this option to the same value on all members.
@@ -205,7 +205,7 @@
 # Time between two backups.
 # backup-interval: 24h
 
-# Number of backups to keep. 0 keeps all backups. Backups made before a restore are never removed.
+# Number of backups to keep. 0 keeps all backups. Backups that are older than the latest restore are never removed.
 # backup-retention: 7
 
 # Path to a key created by age-keygen. It encrypts scheduled backups, and decrypts them for a restore. Any additional keys in the file are used only to decrypt. Keep a copy of the file, because the backups cannot be restored without it.

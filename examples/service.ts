@@ -7,8 +7,12 @@
  *   PORT=3001 PEER_URL=http://127.0.0.1:7001 npx tsx examples/service.ts &
  *   PORT=3002 PEER_URL=http://127.0.0.1:7002 npx tsx examples/service.ts &
  *   PORT=3003 PEER_URL=http://127.0.0.1:7003 npx tsx examples/service.ts &
+ *
+ * When `curl localhost:3001/readyz` succeeds, set a flag, read it, and list a replica's work:
+ *
  *   curl -X PUT localhost:3001/flags/new-checkout --json true
  *   curl localhost:3002/checkout
+ *   curl localhost:3003/work
  *
  * On several machines all replicas have the same settings: PEERS=api-headless:2380 and PEER_SECRET.
  * The secret (openssl rand -hex 32) authenticates the replicas and encrypts their traffic.

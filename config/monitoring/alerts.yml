@@ -107,7 +107,7 @@ groups:
           ) > 0
         labels: { severity: critical }
         annotations:
-          summary: 'member {{ $labels.server_id }} has acknowledged writes that the cluster has lost'
+          summary: 'the cluster has lost writes that member {{ $labels.server_id }} had acknowledged'
           runbook: docs/reference/alerts.md#raftkvdivergedalarm
 
       - alert: RaftkvDataDamaged

@@ -193,16 +193,17 @@ class Lane {
   /** The estimated mean weight of the requests in the queue. */
   #meanWeight = 1;
   /**
-   * The number of requests that have overtaken the queue by using the reserve (RESERVE_FACTOR). As
-   * many queued requests may use the reserve too. Otherwise a client that opens a connection for
-   * each request could keep the lane above its normal limit, and the queue would never advance.
+   * The number of requests that have overtaken the queue by using the reserve (RESERVE_FACTOR). The
+   * same number of queued requests may use the reserve too. Otherwise a client that opens a
+   * connection for each request could keep the lane above its normal limit, and the queue would
+   * never advance.
    */
   #overtakes = 0;
   #lastId = 0;
   #isDrainScheduled = false;
   /**
-   * `#started` is the total weight of all requests started so far. `#acknowledged` is the value
-   * that `#started` had when the newest completed request started.
+   * `#started` is the total weight of all requests that the lane has admitted so far.
+   * `#acknowledged` is the highest `Ticket.position` among the requests that have succeeded.
    */
   #started = 0;
   #acknowledged = 0;

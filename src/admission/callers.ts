@@ -83,8 +83,8 @@ export class CallerTree {
   }
 
   /**
-   * Picks the user with the largest amount, then that user's largest host, and returns that host's
-   * largest connection.
+   * Picks a user, then one of that user's hosts, and returns one of that host's connections. At
+   * each level, it picks the node with the largest amount.
    */
   largest(isSpared?: (part: this) => boolean): this | undefined {
     const part = this.largestPart(isSpared);

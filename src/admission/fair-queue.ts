@@ -2,8 +2,9 @@ import { Fifo } from '../lib/fifo.js';
 import { CallerTree } from './callers.js';
 
 /**
- * By default, a group skips at most this many rounds to pay for one expensive item. If costs are
- * measured in time, an item can look expensive merely because the process was paused.
+ * By default, a group skips at most this many rounds to pay for one expensive item. The limit is
+ * needed when costs are measured in time, because a pause of the process can make a cheap item look
+ * expensive.
  */
 const MAX_ROUNDS = 50;
 /**

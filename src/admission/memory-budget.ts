@@ -31,8 +31,8 @@ const SMALL_CONNECTION_PART = 1 / 256;
  */
 const LOGIN_PART = 1 / 64;
 /**
- * A connection that holds more than this fraction of the budget gets errors for its requests, but
- * stays open.
+ * While a connection holds more than this fraction of the budget, its new requests are rejected.
+ * The connection stays open.
  */
 const MAX_CONNECTION_PART = 5 / 8;
 /**

@@ -11,8 +11,8 @@ export const TURN_MS = 10;
 /** The length of a slice: how long one owner's tasks may run while other owners are waiting. */
 export const SLICE_MS = 2;
 /**
- * The sampling interval for measuring the duration of single-key reads. Measuring every read would
- * reduce their throughput by 3 %.
+ * The scheduler measures the duration of only one in this many single-key reads. Measuring every
+ * read would reduce the read throughput by 3 %.
  */
 export const GETS_PER_READING = 17;
 

@@ -200,12 +200,13 @@ export function lastBackups<T extends BackupName>(backups: readonly T[]): T[] {
 }
 
 /**
- * Returns the timelines that the name of the next backup lists as superseded (`BackupName.after`).
- * The backup belongs to the current timeline, `timelineId`. The result contains:
- * - the parent of the current timeline,
- * - every timeline whose backups claim to supersede the current timeline (if two timelines list
- *   each other, neither is superseded), and
- * - the timelines in `past` that no other timeline in the store has superseded.
+ * The next backup belongs to the current timeline, `timelineId`. Returns the timelines to list in
+ * that backup's name (`BackupName.after`). A listed timeline counts as superseded, unless it also
+ * lists the current timeline. The result contains:
+ * - The parent of the current timeline.
+ * - The timelines in `past` that no other timeline in the store has superseded.
+ * - Every timeline that lists the current one, so that the current one no longer counts as
+ *   superseded.
  *
  * @param past the timelines that the current timeline was created from or has replaced, starting
  *   with its parent

@@ -165,7 +165,7 @@ function requireVersion(commandVersion: number): void {
 }
 
 function describeLoss(log: LogRemains | string, appliedIndex: number): string | null {
-  if (typeof log === 'string') return `the log cannot be read; check --wal-dir (${log})`;
+  if (typeof log === 'string') return `the log cannot be read (${log}); check --wal-dir`;
   const { lastIndex } = log.state;
   if (appliedIndex < lastIndex) {
     return (

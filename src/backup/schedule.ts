@@ -321,9 +321,9 @@ export class ScheduledBackups {
   async #write(store: BackupStore, stored: readonly ScheduledBackup[]): Promise<ScheduledBackup> {
     const { clock, wallClock, logger } = this.ports;
     // Two members may begin a backup at the same moment. They must agree on which backup is the
-    // latest, because the member that wrote it writes the next one. `#estimateStart` will date the
-    // other member's backup to this member's last listing, so give this backup the same start time.
-    // Both members then see a tie, which `#list` breaks by member name.
+    // latest, because the member that wrote it writes the next one. `#estimateStart` will assume
+    // that the other member's backup began at the time of this member's last listing, so give this
+    // backup the same start time. Both members then see a tie, which `#list` breaks by member name.
     const begunAt = this.#listed.at;
     const time = wallClock();
     await this.#requireCurrentData();

@@ -137,8 +137,8 @@ async function askEachMember(client: Client, globals: Globals): Promise<MembersR
 }
 
 /**
- * Asks each endpoint for its status. For a replica that is waiting to join, the error says why it
- * is waiting.
+ * Asks each endpoint for its status. For a process that is waiting to join a cluster, the error
+ * says why it is waiting.
  */
 export function askForStatus(
   globals: Globals,
@@ -161,8 +161,8 @@ export function askForStatus(
 export class WaitingError extends Failure {}
 
 /**
- * Whether a call failed because the port does not serve gRPC. That is the case for a replica that
- * is waiting to join.
+ * Whether a call failed because the port does not serve gRPC. That is the case for a process that
+ * is waiting to join a cluster.
  */
 function lacksGrpc(thrown: unknown): boolean {
   return asError(thrown).message.includes('this port does not serve gRPC');

@@ -340,7 +340,7 @@ async function checkClientUrls(views: readonly MemberView[], globals: Globals): 
   });
   if (absent.length === 0) return [];
   const places = absent.map(({ endpoint }) => endpoint).join(', ');
-  const found = `from here, ${notAnswering(absent.map(shownName))} at ${places}`;
+  const found = `from this machine, ${notAnswering(absent.map(shownName))} at ${places}`;
   const advice =
     'this is normal behind a forwarded port; otherwise check --advertise-client-urls and firewalls';
   return [warning('client URLs', found, advice)];

@@ -33,8 +33,8 @@ export async function readConfig({ args: [file], serverFlags }: Invocation) {
 export function ownEndpoint(config: ServerConfig): string {
   const [at] = config.advertiseClientUrls;
   if (at === undefined || !isWildcard(at.host)) return at?.url ?? '';
-  // A replica replaces a wildcard host in its client URL with the host of its peer URL, so do the
-  // same here. If the peer URL has a wildcard host too, use localhost.
+  // In a self-managed cluster, a member replaces a wildcard host in its client URL with the host of
+  // its peer URL, so do the same here. If the peer URL has a wildcard host too, use localhost.
   const named = config.initialAdvertisePeerUrls.find(({ host }) => !isWildcard(host));
   return withHost(at, named?.host || 'localhost').url;
 }

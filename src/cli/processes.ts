@@ -33,7 +33,7 @@ export async function requireFreePort(host: string, port: number): Promise<void>
 /**
  * Starts the user's program, which shares the stdout and stderr of this process.
  *
- * @param environment variables to add to the environment that the program inherits
+ * @param environment the variables to add to the environment that the program inherits
  */
 export function startProgram(
   [name = '', ...args]: readonly string[],

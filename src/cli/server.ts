@@ -32,7 +32,7 @@ const OK = 0;
 const FAILED = 1;
 const BAD_ARGUMENTS = 2;
 const CONFIGURATION_CODES = new Set(['CONFIG_INVALID', 'TLS_BAD_FILE', 'AUDIT_BAD_FILE']);
-/** The data directory cannot be used. A restart does not help, and an operator must fix it. */
+/** The exit code for an unusable data directory. A restart does not help; an operator must act. */
 const UNUSABLE_DATA = 3;
 const UNUSABLE_DATA_CODES = new Set([
   'MEMBER_INCONSISTENT',

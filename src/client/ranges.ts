@@ -15,7 +15,7 @@ export const ZERO_BYTE = Buffer.of(0);
 
 /**
  * Returns the `rangeEnd` that selects all keys with this prefix. Like clientv3's
- * `GetPrefixRangeEnd`, it increments the last byte of the prefix that is below 0xff.
+ * `GetPrefixRangeEnd`, it drops any trailing 0xff bytes, and increments the last remaining byte.
  */
 export function prefixEnd(prefix: Bytes): Buffer {
   const end = Buffer.from(toBuffer(prefix));

@@ -33,7 +33,7 @@ export const REMOTE_CLIENT: Rules<RemoteClientOptions> = {
  */
 export class RemoteClient extends ClusterClient {
   /**
-   * Connects at the first call.
+   * Creates the client. It does not connect until the first call is made.
    * @throws {@link ClientError} `CLIENT_BAD_ENDPOINT` or `CLIENT_BAD_ARGUMENT`
    */
   constructor(options: RemoteClientOptions) {

@@ -15,8 +15,8 @@ import { ignoreReason } from './errors.js';
  */
 export const PART_BYTES = 256 * 1024;
 /**
- * How often the client renews the lease that keeps the restore alive. This is a fraction of the
- * lease's TTL, which is set in src/kv/restore.ts.
+ * How often the client renews the lease that keeps the restore alive. The interval is well below
+ * the lease's TTL, which is set in src/kv/restore.ts.
  */
 const RENEWAL_MS = 5_000;
 const STEP_TIMEOUT_MS = 60_000;

@@ -209,11 +209,11 @@ export class ResumingWatcher implements Watcher {
   }
 
   /**
-   * Handles a progress notification. If the client requested the notification, the revision at
+   * Handles a progress notification. If it is the answer to `requestProgress()`, the revision at
    * which the watch resumes stays unchanged. The reason is that etcd before 3.4.25 can answer a
    * progress request before it has sent all events up to the reported revision.
    *
-   * @param isRequested whether the client asked for this notification
+   * @param isRequested true for an answer to `requestProgress()`, false for a periodic notification
    */
   #onProgress(header: ResponseHeader, isRequested: boolean): void {
     // Ignore the notification if a revision has arrived only in part, or if the member is behind

@@ -127,7 +127,7 @@ function readKey(path: string, shown: string, signMethod: SignMethod, isPublic =
     if (bytes.length === 0) throw invalid('is empty, but must contain the secret');
     return createSecretKey(bytes);
   }
-  // Node would accept a private key here and derive the public key from it.
+  // Reject a private key explicitly, because Node would accept it and derive the public key.
   if (isPublic && bytes.includes('PRIVATE KEY-----')) {
     throw invalid('is a private key; use priv-key');
   }

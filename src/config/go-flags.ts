@@ -50,7 +50,7 @@ const INTEGER = /^[+-]?(0x(_?[\da-f])+|0b(_?[01])+|0o?(_?[0-7])+|0|[1-9](_?\d)*)
 /**
  * Parses an integer as Go's flag package does: `16`, `0x10`, `0b1`, `0o17`, `017`, `1_000`,
  * optionally with a sign. `08` is invalid. Returns null if the text is invalid, or the number
- * exceeds 2^53.
+ * is not a safe integer.
  */
 export function parseGoInteger(text: string): number | null {
   if (!INTEGER.test(text)) return null;

@@ -99,7 +99,7 @@ const LARGE_MACHINE_BYTES = 4096 * MIB;
 
 /**
  * Returns the resource limits for an embedded member's thread. Without them, the young generation
- * would be four times as large on Node.js 24, and the member would be no faster.
+ * would be four times as large on Node.js 24, which costs memory but gains no speed.
  */
 export function threadLimits(): ResourceLimits {
   const isLarge = Math.min(totalmem(), containerLimit()) >= LARGE_MACHINE_BYTES;

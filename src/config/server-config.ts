@@ -129,7 +129,10 @@ const MIN_RETENTION_MS = 1_000;
 const MAX_RETENTION_MS = 200 * 366 * 24 * HOUR_MS;
 const DEFAULT_RETENTION = { periodic: `${DEFAULT_RETENTION_HOURS}h`, revision: '0' } as const;
 
-/** Derives the options that were not given, and checks all of them together. @throws ConfigError */
+/**
+ * Derives values for the options that were not given, and checks that all options are consistent.
+ * @throws ConfigError
+ */
 export function resolveConfig(
   values: OptionValues & ProgramValues,
   names: OptionNames,

@@ -21,7 +21,8 @@ export interface Resolver {
 export const systemResolver: Resolver = {
   async services(name) {
     const records = await resolveService(name);
-    // Preferred targets come first: a lower priority, and then a higher weight (RFC 2782).
+    // Put the preferred targets first: sort by ascending priority, and within one priority by
+    // descending weight (RFC 2782).
     return records
       .toSorted((a, b) => a.priority - b.priority || b.weight - a.weight)
       .map(({ name: host, port }) => ({ host: host.replace(/\.$/, ''), port }));

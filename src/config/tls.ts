@@ -177,7 +177,7 @@ export function* tlsWarnings(config: TlsOptions, names: OptionNames): Iterable<s
     if (plain && (cert || isAuto || requiresClientCertificate)) {
       const hasSecret = port === PEER && (config.peerSecretFile ?? config.peerSecret);
       const problem = hasSecret ? 'is protected only by the peer secret' : 'is not encrypted';
-      yield `${names[listen]} ${plain.url} ${problem}: TLS options have no effect on it`;
+      yield `${names[listen]} ${plain.url} ${problem}: TLS options have no effect on http URLs`;
     }
     // As in etcd, a missing CA file causes a warning, not an error. The member then uses the
     // trust store of Node.js, which is safe if that store contains only private authorities.
@@ -204,7 +204,7 @@ function* copyWarnings({ clientTls, peerTls }: TlsOptions): Iterable<string> {
       if (!file || !isCredential(file.path)) continue;
       yield (
         `${file.option} ${file.path} is a copy made by systemd, ` +
-        'so a renewal needs a restart; to avoid that, ' +
+        'so the member notices a renewed certificate only after a restart; to avoid that, ' +
         "let the member's user read the original file and its directory"
       );
     }

@@ -27,7 +27,7 @@ export const IGNORED: readonly (readonly [flags: string, reason: string])[] = [
   ['raft-read-timeout raft-write-timeout', 'members detect broken connections with pings'],
   [
     'downgrade-check-time next-cluster-version-compatible',
-    'raftkv has no equivalent of the cluster version in etcd',
+    'raftkv has no equivalent of the cluster version that etcd keeps',
   ],
   [
     'socket-options socket-reuse-address socket-reuse-port',

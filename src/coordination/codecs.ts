@@ -20,8 +20,8 @@ import { isObject, rule } from '../lib/options.js';
  */
 export interface Codec<T, Input = T> {
   /**
-   * Returns the data to store for `value`. A string is stored as UTF-8. Throws if `value` is
-   * invalid.
+   * Returns the data to store for `value`. A returned string is stored as UTF-8. Throws if `value`
+   * is invalid.
    */
   readonly encode: (value: Input) => string | Uint8Array;
   /** Returns the value. Throws if the bytes do not encode a valid `T`. */

@@ -307,8 +307,9 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
    * even if no call is waiting, use {@link Coordinator.job}.
    *
    * @throws {@link CoordinationError} `COORDINATION_TIMEOUT` after `waitMs`;
-   *   `COORDINATION_LEASE_LOST` with `maybeApplied` if `work` has returned, but the claim was lost
-   *   or the completion could not be recorded. Another client may then run the work too
+   *   `COORDINATION_LEASE_LOST` with `maybeApplied` if `work` has returned, but this client lost
+   *   its exclusive right to run the work, or could not record the completion. Another client may
+   *   then run the work too
    * @example
    * ```ts
    * await coordinator.once('invoices/2026-12-24', ({ signal }) => sendInvoices({ signal }));
@@ -323,10 +324,10 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
   }
 
   /**
-   * Runs `work` for each tick (scheduled time) of a schedule, on one of the replicas that call this
-   * with the same name. Ticks run one at a time, oldest first, including ticks that were missed
-   * during an outage. If `work` throws or times out, or if its process dies, the tick is retried,
-   * up to `maxAttempts` attempts in total.
+   * Runs `work` for each tick (scheduled time) of a schedule, on one of the application's replicas
+   * that call this with the same name. Ticks run one at a time, oldest first, including ticks that
+   * were missed during an outage. If `work` throws or times out, or if its process dies, the tick
+   * is retried, up to `maxAttempts` attempts in total.
    *
    * @param schedule a function that returns the first tick after the given time
    * @example
@@ -340,11 +341,11 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
   }
 
   /**
-   * Spreads items evenly over the replicas that call this with the same name, and runs `work` for
-   * each item that this replica owns. An item has at most one owner. When an item must move to
-   * another replica, the signal passed to its `work` call fires, and the next owner begins only
-   * after that call has ended. If `work` throws, it runs again after a backoff. If `work` returns,
-   * this replica still keeps the item.
+   * Spreads items evenly over the application's replicas that call this with the same name, and
+   * runs `work` for each item that this replica owns. An item has at most one owner. When an item
+   * must move to another replica, the signal passed to its `work` call fires, and the next owner
+   * begins only after that call has ended. If `work` throws, it runs again after a backoff. If
+   * `work` returns, this replica still keeps the item.
    *
    * @param items at most 20,000 strings. {@link Assignment.update} replaces them
    * @example

@@ -165,8 +165,8 @@ export class KeyStore<T, Input> {
 
   /**
    * Reads the key, applies `change` and writes the result with a compare-and-swap. If another
-   * client has written the key since the read, it tries again. The key keeps its lease. Errors with
-   * `maybeApplied` are not retried, because `change` could be applied twice.
+   * client has written the key since the read, this method tries again. The key keeps its lease.
+   * Errors with `maybeApplied` are not retried, because `change` could be applied twice.
    */
   async update(
     key: Key,

@@ -67,7 +67,7 @@ export type Comparison<T> = {
     ))
 );
 
-/** One operation of a transaction. A branch can write each key only once. */
+/** One operation of a transaction. A branch (`then` or `else`) can write each key only once. */
 export type TxnOperation<T> =
   | {
       /** The key to write. */

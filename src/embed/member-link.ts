@@ -172,13 +172,13 @@ export class MemberLink extends EventEmitter<LinkEvents> implements Link {
     const { dataDir } = this.plan.options;
     const pid = this.#pid;
     const isOwn = this.#thread !== null;
-    // A member does not send its state while it starts. If it runs in this process, do not warn
-    // about the silence, because the member's log lines already appear in this process's log.
+    // A member does not send its state while it starts. If the member runs in this process, do not
+    // warn about the silence, because the member's log lines already appear in this process's log.
     if (this.#isStarting && isOwn) return;
     const intervals = ++this.#silentIntervals;
     if (intervals < SILENT_INTERVALS) return;
     if (this.#isStarting) {
-      const reason = `process ${pid} is starting the member; its log says what it is waiting for`;
+      const reason = `process ${pid} is starting the member; that process logs why it is waiting`;
       return this.#log.warn('start', { dataDir, reason }, WAITING);
     }
     const who = pid ? `process ${pid}, which runs the member,` : 'the process that runs the member';

@@ -17,8 +17,8 @@ const NODES = Symbol.for('raftkv.nodes');
 
 /**
  * Returns the open node of the data directory, or starts one.
- * @param start a function that starts a node. That node must abort `stopped` when it fails or
- *   begins to close
+ * @param start a function that starts a node. It receives the controller `stopped`, which the node
+ *   must abort when the node fails or begins to close
  * @throws ConfigError if the open node has different options
  * @throws the error that `start` throws, or the reason of `signal`
  */

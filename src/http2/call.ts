@@ -203,8 +203,8 @@ export abstract class Call implements CallContext, SendingCall {
   /** Notifies the handler, once, that the client no longer waits. */
   protected abstract notifyCancelled(): void;
   /**
-   * Called when the server stops. Ends the call if it is waiting for an event, because such a call
-   * might never end by itself.
+   * Called when the server stops. Ends the call if it is waiting for an event, such as the release
+   * of a lock, because such a call might never end by itself.
    */
   abstract drain(status: CallStatus): void;
   abstract onFlushed(): void;

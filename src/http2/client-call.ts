@@ -108,7 +108,7 @@ export class ClientCall implements SendingCall {
 
   onDeadline(): void {
     // Do not fail the call yet. If the process was suspended or busy, the reply may already be in
-    // the socket, and Node.js reads it before it runs setImmediate callbacks.
+    // the socket, and Node.js reads the socket before running setImmediate callbacks.
     setImmediate(() =>
       this.end({ code: Status.DEADLINE_EXCEEDED, message: 'no response in time' }),
     );

@@ -221,8 +221,8 @@ export function integer(pattern: number, prefixBits: number, value: number): Buf
 /** The dynamic table of RFC 7541, 2.3.2. */
 class DynamicTable {
   /**
-   * The newest field is last. There are at most 128 fields, because each counts as at least 32
-   * bytes.
+   * The newest field is last. There are at most 128 fields, because the table holds at most 4096
+   * bytes and each field counts as at least 32 bytes.
    */
   readonly #fields: HeaderField[] = [];
   #sizeBytes = 0;

@@ -308,7 +308,7 @@ export class FrameReader {
   }
 
   /**
-   * @param slice the time slice. Reading pauses when it is over
+   * @param slice the time slice. Reading pauses when the slice is over
    * @returns the number of bytes that were read. The caller must pass the rest again later
    * @throws ConnectionError if a frame is invalid. Errors from `onFrame` are passed on as well.
    *   After any error, do not call this method again

@@ -20,7 +20,7 @@ const STATUS_200 = 0x88;
 const STATUS_NAME = 0x08;
 /**
  * A reference to the newest field of the dynamic table. NEWEST + 1 and NEWEST + 2 refer to the two
- * older fields.
+ * fields that were added before it.
  */
 const NEWEST = 0xbe;
 

@@ -171,7 +171,7 @@ export class Sender {
       if (outgoing.window > MAX_WINDOW) {
         throw new ConnectionError(
           ErrorCode.FLOW_CONTROL_ERROR,
-          'the setting makes a flow-control window too large',
+          'SETTINGS_INITIAL_WINDOW_SIZE makes a flow-control window too large',
         );
       }
     }

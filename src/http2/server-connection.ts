@@ -194,7 +194,8 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
 
   /**
    * Refuses new calls, and closes the connection once the last call has ended. Streams, and unary
-   * calls that are waiting for an event, are ended at once with `status`.
+   * calls that are waiting for an event such as the release of a lock, are ended at once
+   * with `status`.
    */
   drain(status: CallStatus): void {
     if (this.#isClosed) return;
@@ -361,7 +362,7 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
     this.#closeIfDrained();
   }
 
-  /** Removes the call and releases its memory. Returns false if it has already ended. */
+  /** Removes the call and releases its memory. Returns false if the call was already removed. */
   #forget(call: Call): boolean {
     if (!this.#calls.delete(call.id)) return false;
     call.budget.release();

@@ -105,8 +105,8 @@ export class UnaryCall extends Call implements UnaryContext {
   }
 
   /**
-   * Ends the call if it has a cancel listener. Such a call is waiting for an event, so it might
-   * never end by itself.
+   * Ends the call if it has a cancel listener. Such a call is waiting for an event, for example the
+   * release of a lock, so it might never end by itself.
    */
   drain(status: CallStatus): void {
     if (this.#onCancel) this.failWith(status);

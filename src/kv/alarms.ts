@@ -8,8 +8,8 @@ import type { KvWrite } from './ports.js';
 import { hasPut } from './txn.js';
 
 /**
- * See AlarmType in proto/rpc.proto. A request to list alarms of the type `none` returns all NOSPACE
- * and CORRUPT alarms. Those two types block writes.
+ * See AlarmType in proto/rpc.proto. In a request to list alarms, the type `none` selects all alarms
+ * that block writes: NOSPACE and CORRUPT.
  */
 export const AlarmType = { none: 0, noSpace: 1, corrupt: 2, restored: 100, diverged: 101 } as const;
 export type AlarmType = (typeof AlarmType)[keyof typeof AlarmType];

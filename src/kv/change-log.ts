@@ -55,8 +55,8 @@ export class ChangeLog {
   }
 
   /**
-   * Releases a log that `hold` returned, so that compactions no longer wait for it. Afterwards,
-   * this log rejects reads below the store's compact revision, as any other log does.
+   * If `hold` created this log, releases it, so that compactions no longer wait for it. Afterwards,
+   * the log rejects reads below the store's compact revision, as any other log does.
    */
   release(): void {
     if (this.#heldRevision !== null) this.mvcc.unpin(this.#heldRevision);
@@ -84,8 +84,8 @@ export class ChangeLog {
     for (let sub = first; ; sub++) {
       this.#checkNotCompacted(revision);
       // Only two revisions can be without changes: the first revision and the compact revision. The
-      // compact revision has no changes if no write created it, because the revision jumped there
-      // in a restore or a repair (see timeline.ts).
+      // compact revision has no changes if no write created it. That happens when a restore or a
+      // repair makes the store jump to that revision (see timeline.ts).
       const mustExist = sub === 0 && revision > FIRST_REVISION && revision !== this.compactRevision;
       const kv = mustExist ? records.readOnce(revision, sub) : records.find(revision, sub);
       if (kv === null) return;

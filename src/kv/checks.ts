@@ -217,7 +217,7 @@ class BranchChanges {
 
   /**
    * Adds changes without checking for duplicates. This is used to merge the two branches of a
-   * transaction. They may change the same keys, because only one of them is executed.
+   * transaction. The branches may change the same keys, because only one of them is executed.
    *
    * @param other must not be used afterwards
    */

@@ -39,7 +39,7 @@ export class KeyIndex {
   #tree = new BTree<KeyString, KeyHistory>(undefined, compareKeys, FAN_OUT);
   /**
    * The keys whose newest change is a deletion. Used to count the existing keys of a range without
-   * visiting them.
+   * visiting each key in the range.
    */
   readonly #deleted = new BTree<KeyString, undefined>(undefined, compareKeys, FAN_OUT);
   #keyBytes = 0;
@@ -259,7 +259,7 @@ export class KeyHistory {
     return low - 1;
   }
 
-  /** Like positionAt(), but also returns -1 if the key is deleted at `revision`. */
+  /** Like positionAt(), but also returns -1 if the change at that position is a deletion. */
   livePositionAt(revision: number): number {
     // Try the newest change first, because this is a hot path. A range request calls this method
     // for each key, including the many deleted keys that a heavily used lock leaves behind.

@@ -44,8 +44,8 @@ export function stateWrite(state: StateRecord): KvWrite {
 }
 
 /**
- * Reads the state record. Uses `scan` instead of `get`, because only a scan detects a missing or
- * outdated record.
+ * Reads the state record. Uses `scan` instead of `get`, because only a scan throws if the database
+ * has lost the record or returns an old version of it.
  */
 export async function loadState(store: Pick<KvStore, 'scan'>): Promise<StateRecord> {
   const [state = FRESH_STATE] = await loadTable(store, 'meta', (_key, record) =>

@@ -48,10 +48,11 @@ export function isVoter(member: { readonly isLearner: boolean }): boolean {
 }
 
 /**
- * Whether `latest`, the latest known incarnation of a member, has replaced `incarnation`. An
- * incarnation is one run of the member's process. A process can run as a replaced incarnation only
- * if its data directory was emptied, cloned, or replaced by an older copy. Processes that run on
- * two clones can reach the same incarnation number, so the incarnation ids are compared too.
+ * Whether `latest`, the latest known incarnation of a member, has superseded `incarnation`. An
+ * incarnation is one run of the member's process. A running process can have a superseded
+ * incarnation only if its data directory was emptied, cloned, or replaced by an older copy.
+ * Processes that run on two clones can reach the same incarnation number, so the incarnation ids
+ * are compared too.
  */
 export function isSuperseded(incarnation: Incarnation, latest: Incarnation | undefined): boolean {
   return (
@@ -60,8 +61,8 @@ export function isSuperseded(incarnation: Incarnation, latest: Incarnation | und
 }
 
 /**
- * Formats ids, roles and peer URLs as text, so that two member lists can be compared. The result
- * does not depend on the order of the members.
+ * Formats ids, roles (voter or learner) and peer URLs as text, so that two member lists can be
+ * compared. The result does not depend on the order of the members.
  */
 export function membersText(
   members: readonly (Pick<MemberRecord, 'id' | 'peerURLs'> &
@@ -96,7 +97,7 @@ export function encodeTombstone(id: bigint): Buffer {
 
 /**
  * A membership change, as a command for the state machine. The log entry that carries the command
- * also contains the new voters for Raft.
+ * also contains the new set of voters for Raft.
  */
 export type MemberChange = {
   /**

@@ -35,7 +35,7 @@ export interface KvWrite {
  */
 export interface KvStore {
   /**
-   * Reads the value of a key, which takes a few microseconds. The result is a copy that the caller
+   * Reads the value of a key. A read takes a few microseconds. The result is a copy that the caller
    * may keep.
    */
   get(table: Table, key: Buffer): Buffer | undefined;

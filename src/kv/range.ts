@@ -387,8 +387,8 @@ export function hasFilters(request: RangeRequest): boolean {
 }
 
 /**
- * The encoded KeyValue for the response. As in etcd, `keys_only` also omits the lease, unless the
- * keys are sorted by value.
+ * The encoded KeyValue for the response. As in etcd, `keys_only` omits not only the value but also
+ * the lease. However, the lease is included if the keys are sorted by value.
  */
 function readKeyValue(
   mvcc: Mvcc,

@@ -18,7 +18,7 @@ export const BLOCK_BYTES = 32 * 1024;
 const RESTORE_TTL_SECONDS = 30;
 /**
  * The timestamp of a restore is capped at this value. The revision after the restore is derived
- * from the timestamp, and a later timestamp would raise that revision above 2^52.
+ * from the timestamp, and a timestamp beyond the cap would raise that revision above 2^52.
  */
 const MAX_TIME_MS = 2 ** 42;
 

@@ -297,8 +297,8 @@ export class KvStateMachine {
     try {
       body = execute(command, { index, term }, this.#mvcc, this.#tables, budget);
     } catch (error) {
-      // Nothing needs to be rolled back. A command can fail after making a change only while its
-      // steps run, and no step has run yet.
+      // Nothing needs to be rolled back. Only the steps of a command can fail after making a
+      // change, and no step has run yet.
       const refusal = asKvError(error);
       if (refusal === null) {
         this.#failure ??= asError(error);

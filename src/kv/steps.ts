@@ -16,7 +16,7 @@ export class StepBudget {
   #slice = ENDLESS;
   /**
    * The bytes spent in all steps so far. For a command, the count must be the same on all members,
-   * because it can cause the command to be rejected.
+   * because the command is rejected if the count is too high.
    */
   spentBytes = 0;
 

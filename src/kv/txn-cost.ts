@@ -24,8 +24,8 @@ import type { StepBudget, Steps } from './steps.js';
  */
 
 /**
- * A put with `ignore_value` copies the key's existing value. This limits the total size of such
- * copies in one transaction. The limit is larger than any single value.
+ * A put with `ignore_value` copies the key's existing value. This constant limits the total size of
+ * such copies in one transaction. The limit is larger than any single value.
  */
 const MAX_COPIED_BYTES = 64 * 1024 * 1024;
 /**
@@ -195,7 +195,8 @@ class TxnCost {
   }
 
   /**
-   * Returns the number of keys that a scan of the range visits. A single key counts as 0.
+   * Returns the number of keys that a scan of the range visits. Returns 0 if the request names only
+   * a single key.
    *
    * @param maxLiveKeys the scan stops after it has found this many existing keys
    */

@@ -110,7 +110,8 @@ function* selectBranch(
 /**
  * Checks the operations before any of them is executed. The checks run in the same order as in
  * etcd, because the first failed check determines the error. As in etcd, a negative revision is not
- * treated as the current revision here. It is compared with the compact revision like any other.
+ * treated as the current revision here. It is compared with the compact revision like any other
+ * requested revision.
  */
 function checkOperations(mvcc: Mvcc, branch: Branch, start: Revisions): void {
   for (const operation of branch.operations) {

@@ -57,8 +57,8 @@ export const PARTIAL = '.part';
 
 /**
  * Replaces the file at `path` atomically and durably. The `write` callback fills a temporary file
- * in the same directory. The file is readable only by its owner. If anything fails, the temporary
- * file is removed.
+ * in the same directory. The new file is readable only by its owner. If anything fails, the
+ * temporary file is removed.
  */
 export async function replaceFile(
   path: string,

@@ -58,8 +58,8 @@ function begin(url: URL, options: RequestOptions & { readonly socket?: Duplex })
   const { request, agent } = url.protocol === 'https:' ? SECURE : PLAIN;
   const sent = request(url, { agent, ...options, lookup: lookupUntil(options.signal) });
   // If a request is aborted at the end of its response, Node.js emits an error on the socket after
-  // detaching it from the request. Without a listener on the socket, that error would end the
-  // process.
+  // detaching the socket from the request. Without a listener on the socket, that error would end
+  // the process.
   return sent.on('socket', (socket) => socket.off('error', ignore).on('error', ignore));
 }
 

@@ -26,8 +26,8 @@ interface Entry<K, V> {
   readonly key: K;
   readonly hash: number;
   /**
-   * Undefined if the entry was deleted. A deleted entry loses all its links except `older`, which
-   * an iterator that still points to the entry needs in order to continue.
+   * Undefined if the entry was deleted. A deleted entry loses all its links except `older`. If an
+   * iterator still points to the entry, the iterator needs that link in order to continue.
    */
   value: V | undefined;
   nextInBucket: Entry<K, V> | undefined;

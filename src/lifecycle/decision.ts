@@ -17,7 +17,7 @@ import type { MemberAnswer, SurveyAnswer } from './survey.js';
  */
 
 /**
- * The policy for `--join`. The replicas agree among themselves on the first members, and the
+ * The policy for `--join`. The replicas agree among themselves on the initial members, and the
  * cluster admits further members later.
  */
 export interface SelfManagedPolicy extends SelfManagementConfig {
@@ -94,8 +94,8 @@ export type JoiningDecision =
       readonly members: readonly MemberRecord[];
     }
   /**
-   * Start as one of the first members. If `clusterId` or `firstRevision` is absent, the process
-   * chooses the value.
+   * Start as one of the initial members of a new cluster. If `clusterId` or `firstRevision` is
+   * absent, the process chooses the value.
    */
   | {
       readonly kind: 'bootstrap';

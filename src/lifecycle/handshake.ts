@@ -135,7 +135,9 @@ export class MemberHandshake implements Handshake {
       // soon as it receives this text, without verifying the removal.
       const own = identity.credentialsFor(fromId);
       const isCertain = relate(theirs, own) === 'same' && own.hasLeader;
-      return isCertain ? REMOVED_TEXT : 'the member was removed, but perhaps in another timeline';
+      return isCertain
+        ? REMOVED_TEXT
+        : 'the caller is listed as removed, but the answering member cannot confirm the removal';
     }
     const checkAgainst = (members: readonly PeerAddress[]): string | null => {
       const listed = members.find(({ id }) => id === fromId);

@@ -127,7 +127,7 @@ export class JoiningMember {
       known = found.answers.map(({ url }) => url);
       // If the survey timed out and found no cluster, double the timeout. A bootstrap needs an
       // answer from every replica, so one replica that is always slower than the timeout would
-      // prevent it.
+      // prevent the bootstrap.
       const needsTime = clock.now() - askedAt >= timeoutMs && !found.answers.some(hasCluster);
       timeoutMs = needsTime
         ? Math.min(2 * timeoutMs, MAX_DESCRIBE_TIMEOUT_MS)

@@ -209,7 +209,7 @@ export class Lifecycle<Served> {
     try {
       // Do not open the peer port yet if the member is static and has no backup location to restore
       // from. Such a member usually starts at once, and if the port were opened early, a client
-      // could connect to it before it serves gRPC.
+      // could connect to the port before the member serves gRPC.
       if (policy().kind === 'selfManaged' || restorer) await openPeerPort();
       return await joining.run();
     } finally {

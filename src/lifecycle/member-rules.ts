@@ -115,8 +115,8 @@ function hasOutdatedUsers({ own, authVersion }: MemberState, { cluster }: Member
  *
  * A repair is ignored if the member that performed it is also running in this cluster. Such a
  * repair must have been made from a clone of that member's data directory, because a repair takes
- * the member out of its old cluster. A repair is also ignored if the data that it started from had
- * older users and roles than this member has.
+ * the member out of its old cluster. A repair is also ignored if the repairing member had missed
+ * changes to users and roles that this member has applied.
  */
 function whyReplaced(state: MemberState, repairs: MemberAnswer[], peers: MemberAnswer[]) {
   const running = peers.map(({ id }) => id);
@@ -268,8 +268,8 @@ export function decideForUnusableData(
     // that cluster's descendants. The old cluster lists this member's ID too, but lacks the entries
     // written since the repair.
     //
-    // `ancestors` holds timeline IDs, but it can be searched for this cluster ID, because a repair
-    // gives the new cluster and its timeline the same ID.
+    // `ancestors` holds timeline IDs, but it can be searched for `marker.clusterId`, because a
+    // repair gives the new cluster and its timeline the same ID.
     const lineage = [cluster.clusterId, ...(cluster.timeline?.ancestors ?? [])];
     return !hasRepaired(marker) || lineage.includes(marker.clusterId);
   };

@@ -43,9 +43,9 @@ interface MonitorParts extends Environment {
 }
 
 /**
- * Surveys the other processes on behalf of a member. Depending on what member-rules.ts decides, the
- * monitor then either stops the member or keeps the member connected to its peers. The monitor also
- * answers the surveys of other processes.
+ * Asks the other processes to describe themselves (a survey), on behalf of a member. Depending on
+ * what member-rules.ts decides, the monitor then either stops the member or keeps the member
+ * connected to its peers. The monitor also answers when other processes run a survey.
  */
 export class MemberMonitor {
   readonly handshake: MemberHandshake;
@@ -128,7 +128,7 @@ export class MemberMonitor {
     const { network, signal } = this.parts;
     for (const url of args.peerURLs) {
       const { id } = await network.describePeer(url, signal).catch((thrown: unknown) => {
-        throw new Error(`it cannot be reached at ${url}: ${asError(thrown).message}`);
+        throw new Error(`the replica cannot be reached at ${url}: ${asError(thrown).message}`);
       });
       if (id !== args.id) throw new Error(`another process, ${formatId(id)}, answers at ${url}`);
     }

@@ -55,12 +55,12 @@ export interface LifecyclePorts<Served> extends Environment {
    */
   open(resources: Resources, signal: AbortSignal): Promise<Site<Served>>;
   /**
-   * Called after each restart, once the new member is running. It is not called when the process
-   * starts its first member.
+   * Called after each restart, once the new member is running. It is not called for the initial
+   * start, which `Lifecycle.start` performs.
    */
   readonly onRestarted: () => void;
   /**
-   * Called if the process fails permanently. If the first member has not started yet,
+   * Called if the process fails permanently. If the failure occurs during the initial start,
    * `Lifecycle.start` rejects instead.
    */
   readonly onFailure: (error: Error) => void;

@@ -175,7 +175,8 @@ function restore(own: Replica, { answers }: Survey, { members, memberId }: Boots
   const begun = answers.find(hasCluster);
   if (begun) {
     return wait(
-      `${begun.url} started without restoring ${location}; restart it with an empty data directory`,
+      `${begun.url} started without restoring ${location}; ` +
+        'restart that member with an empty data directory',
     );
   }
   if (beginning.url !== primaryUrl(own)) return wait(`${beginning.url} is restoring ${location}`);
@@ -217,7 +218,7 @@ function requireNewCluster(answers: readonly MemberAnswer[], initial: Bootstrap)
       throw new MemberError(
         'MEMBER_CANNOT_JOIN',
         `member ${formatPaddedId(own.id)} was added to ${name}, which is already running; ` +
-          'start it with --initial-cluster-state existing',
+          'start this member with --initial-cluster-state existing',
       );
     }
     // The two checks below normally apply only to answers from this member's cluster. They also

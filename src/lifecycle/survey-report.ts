@@ -5,7 +5,7 @@ import type { Stay } from './decision.js';
 
 const MAX_REPORTED_GAPS = 8;
 
-/** Reports the problems that surveys find. They appear in the log and in the member's status. */
+/** Writes the problems that surveys find to the log and to the member's status. */
 export class SurveyReport {
   /**
    * Whether the last routine survey got an answer from all addresses, and found no new problem that

@@ -34,8 +34,8 @@ export type MemberAnswer = SurveyAnswer & { readonly cluster: ClusterDescription
 /** The result of asking all addresses once. */
 export interface Survey {
   /**
-   * One answer for each other process, even if the process answers at several addresses. Sorted by
-   * `url`.
+   * The answers of the other processes, sorted by `url`. A process appears only once, even if it
+   * answers at several addresses.
    */
   readonly answers: readonly SurveyAnswer[];
   /** Like `answers`, but only for the discovered addresses. */

@@ -58,8 +58,8 @@ export class MemberAuth {
 
   /**
    * Whether this member is the leader and still has to apply a change to users or roles. A follower
-   * can commit an entry before the leader does, so it may already have applied the change and
-   * confirmed it to a client. The caller can wait for the change with a linearizable read.
+   * can commit an entry before the leader does, so the follower may already have applied the change
+   * and confirmed it to a client. The caller can wait for the change with a linearizable read.
    *
    * This getter runs for every client request, so it remembers its progress and examines each log
    * entry at most once.

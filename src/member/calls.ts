@@ -57,7 +57,7 @@ export interface RequestStages {
 
 /**
  * Called exactly once with the outcome of an operation, possibly before the function that started
- * it returns.
+ * the operation has returned.
  */
 export type Done<T> = (error: Error | null, result?: T) => void;
 

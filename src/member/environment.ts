@@ -3,7 +3,9 @@ import type { Disk } from '../storage/disk.js';
 
 /** A membership change that a self-managed cluster has made automatically. */
 export interface MembershipChange {
-  /** A replica joins as a learner. `promote` gives it a vote, and `demote` takes the vote away. */
+  /**
+   * `add` makes a replica a learner. `promote` gives it a vote, and `demote` takes the vote away.
+   */
   readonly kind: 'add' | 'promote' | 'demote' | 'remove';
   readonly memberId: bigint;
   /** Empty until the member has started for the first time. */

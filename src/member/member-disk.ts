@@ -454,7 +454,7 @@ export class KeySpace {
     this.damageRecorded ??= this.disk
       .writeFile(damageFile(this.#database), Buffer.from(`${cause.message}\n`))
       .catch((err: unknown) =>
-        this.logger.error({ err }, 'failed to record the damage in the data directory'),
+        this.logger.error({ err }, 'failed to write the file that records the damage'),
       );
     const text =
       'the key space is damaged; start the member again. If all records are intact, the member ' +

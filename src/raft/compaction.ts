@@ -108,7 +108,7 @@ function compactionTarget(raft: Raft, persistedIndex: LogIndex): LogIndex {
   const { log, options } = raft;
   // `persistedIndex` can be ahead of lastApplied, because lastApplied advances only after a whole
   // batch of entries is applied. In the middle of a batch, for example while the state machine is
-  // writing a membership change, its own index is higher. Use the lower of the two.
+  // writing a membership change, the state machine is ahead of lastApplied. Use the lower index.
   const known = Math.min(persistedIndex, raft.lastApplied);
   // Keep some applied entries for peers that are briefly down. A follower keeps them too, because
   // it may become the leader.

@@ -83,8 +83,8 @@ function conflictsWithLog({ log, commitIndex }: Raft, theirs: EntryId): boolean 
 /**
  * Called on a leader. Returns true if a follower's commit index shows that this leader has lost
  * state. That is the case if the leader lacks the entry at that index. It is also the case if the
- * entry is from the current term, but the leader has neither committed it nor announced that it has
- * saved it.
+ * entry is from the current term, but the leader has neither committed the entry nor announced it
+ * as saved.
  */
 export function hasForgottenCommit(leader: Raft, followerCommit: LogIndex): boolean {
   if (followerCommit <= leader.readIndex) return false;

@@ -32,7 +32,7 @@ export interface FollowerHealth {
    * long ago. The value is Infinity if the leader does not know the lag yet.
    */
   readonly behindMs: number;
-  /** The index through which the member has stored the leader's log on its disk. */
+  /** The index through which the member's disk holds the leader's log. */
   readonly storedIndex: LogIndex;
 }
 

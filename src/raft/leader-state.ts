@@ -23,8 +23,8 @@ export class Progress {
   /**
    * The modes are the same as in etcd's raft library:
    * - `probe`: nextIndex is a guess, so one message is sent at a time.
-   * - `replicate`: the logs match up to nextIndex, so several messages are sent without waiting for
-   *   replies.
+   * - `replicate`: the point at which the logs match is known, so several messages are sent without
+   *   waiting for replies.
    * - `snapshot`: the peer needs entries that were compacted, so it is sent a snapshot.
    */
   mode: 'probe' | 'replicate' | 'snapshot' = 'probe';

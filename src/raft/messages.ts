@@ -8,8 +8,8 @@ import { MalformedMessageError } from '../rpc/wire.js';
  */
 export type Term = number;
 /**
- * A position in the log, always below 2^53. The first entry has index 1, and an empty log has the
- * last index 0.
+ * A position in the log, always below 2^53. The first entry has index 1, and the last index of an
+ * empty log is 0.
  */
 export type LogIndex = number;
 /**

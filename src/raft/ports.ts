@@ -176,7 +176,7 @@ export interface RaftPorts {
   ) => Promise<ForwardedResponse['response']>;
   readonly logger: Logger;
   /**
-   * Called whenever this member learns that the log of `peer` has diverged from its own log. It is
+   * Called whenever this member learns that its log and the log of `peer` have diverged. It is
    * called only while this member is the leader or follows a leader.
    */
   readonly onDivergence?: (peer: MemberId) => void;

@@ -47,7 +47,7 @@ export class Raft {
    * down within a term.
    */
   votedFor: MemberId | null;
-  /** Entries after the last snapshot. Indexes start at 1, and an empty log has the last index 0. */
+  /** Entries after the last snapshot. Indexes start at 1. The last index of an empty log is 0. */
   readonly log: RaftLog;
 
   // Volatile state on every member.
@@ -117,7 +117,7 @@ export class Raft {
   divergedLeader: { readonly term: Term; readonly leaderId: MemberId } | null = null;
   /**
    * The time (in ms, from `ports.clock`) at which this member learned of a cluster whose log has
-   * diverged from its own. Reset to null when this member has a leader again.
+   * diverged from this member's log. Reset to null when this member has a leader again.
    */
   divergedSince: number | null = null;
 

@@ -29,7 +29,7 @@ export interface Credentials {
   readonly user: string;
   /**
    * The auth revision (the version number of all users and roles) at the time when the user was
-   * authenticated. If users or roles have changed since then, the command is rejected. If this
+   * authenticated. If users or roles have changed since then, the request is rejected. If this
    * field is null, the request gets the current auth revision at the moment when it is proposed.
    */
   readonly revision: number | null;
@@ -183,7 +183,7 @@ export type UnaryHandler = (request: Buffer, context: UnaryContext, reply: Unary
 export interface ServerStream {
   /**
    * Always sends or queues the message. Returns false if the client is slow, in which case the
-   * caller should wait for `onDrain` if it can.
+   * handler should wait for `onDrain` if it can.
    */
   send(message: Uint8Array): boolean;
   /**

@@ -511,7 +511,9 @@ export function delimitedSize(length: number): number {
   return 1 + varintSize(length) + length;
 }
 
-/** Writes a length-delimited field whose tag takes one byte. Returns the position after it. */
+/**
+ * Writes a length-delimited field whose tag takes one byte. Returns the position after the field.
+ */
 export function writeDelimited(target: Buffer, at: number, tag: number, bytes: Uint8Array): number {
   target[at] = tag;
   const start = writeVarint(target, at + 1, bytes.length);

@@ -40,8 +40,8 @@ export function logIgnoredOptions(config: ServerConfig, member: Member, logger: 
   }
   const advertised = toUrls(config.initialAdvertisePeerUrls);
   compare('--initial-advertise-peer-urls', advertised, own.peerURLs);
-  // The token is not stored, but the ids of the initial members are derived from it. So detect a
-  // changed token by deriving the ids again.
+  // The cluster token is not stored, but the ids of the initial members are derived from it. So
+  // detect a changed token by deriving the ids again.
   if (!members.some(({ id, peerURLs }) => id === deriveMemberId(peerURLs, initialClusterToken))) {
     ignored.push({ option: '--initial-cluster-token', given: initialClusterToken });
   }

@@ -75,9 +75,9 @@ export async function serveClients(startup: Startup, running: Running) {
 }
 
 /**
- * Applies `--initial-root-password-file`, and resolves when authentication is enabled. Resolves at
- * once if the option is not set. If authentication cannot be enabled, the member stops and the
- * promise never resolves.
+ * Applies `--initial-root-password-file`, and resolves after authentication has been enabled.
+ * Resolves at once if the option is not set. If authentication cannot be enabled, the member stops
+ * and the promise never resolves.
  */
 async function initialRoot({ rootPassword, config, logger }: Startup, member: Member) {
   if (rootPassword === null) return;

@@ -53,7 +53,7 @@ export async function startServer(
   const setup = await readKeys(config, logger);
   hooks.onKeysRead?.();
   // Check options and ports before the member's identity is stored. The identity is derived from
-  // the peer URLs, so correcting a wrong URL afterwards would have no effect on it.
+  // the peer URLs only once, so correcting a wrong URL later would not change the stored identity.
   const { backups, backupKeyFile } = config;
   if (backups) await openBackupStore(backups.directory, backupKeyFile, AbortSignal.abort());
   for (const { url } of [...config.listenPeerUrls, ...clientSideUrls(config)]) {

@@ -16,8 +16,9 @@ export function otherRaftDatabase(name: RaftDatabase): RaftDatabase {
 }
 
 /**
- * The name of the database that holds the key space. A snapshot is written to the database of the
- * next generation, so two names are used alternately.
+ * The name of the database that holds the key space. A received snapshot is written to a new
+ * database (the next generation) while the current one still exists, so two names are used
+ * alternately.
  */
 export function kvDatabase(generation: number): string {
   return `kv-${generation % 2}`;
@@ -93,8 +94,8 @@ export interface DatabaseView {
 }
 
 /**
- * The unreadable end of a write-ahead log. It begins with the first batch that is incomplete or
- * damaged.
+ * The unreadable end of a write-ahead log. This part of the log begins with the first batch that is
+ * incomplete or damaged.
  */
 export interface UnreadableEnd {
   readonly path: string;

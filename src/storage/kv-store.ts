@@ -19,10 +19,10 @@ import { DamageError } from './errors.js';
  * therefore also stores, for each table, a sum of the checksums of all its records (4 bytes per
  * table, big-endian), and every scan compares that sum with what it has read.
  *
- * A new LevelDB file holds the newest revisions and the latest changes to the other tables. The
- * table `revision` comes first in key order, so all these keys sort after the older revisions. The
- * new file therefore does not overlap the files with older revisions, and LevelDB does not have to
- * rewrite those files.
+ * The table `revision` comes first in key order, because this saves LevelDB work. A new LevelDB
+ * file holds the newest revisions and the latest changes to the other tables. With this order, all
+ * these keys sort after the older revisions. The new file therefore does not overlap the files with
+ * older revisions, and LevelDB does not have to rewrite those files.
  */
 export const TABLES: readonly Table[] = [
   'revision',

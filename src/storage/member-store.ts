@@ -34,8 +34,8 @@ export interface MemberMarker {
 
 /**
  * Records a repair, in which this member formed a new cluster from its own data, as
- * `--force-new-cluster` does. A new member that starts with that option still set gets this record
- * too, so that the option does not cause another repair when the member restarts.
+ * `--force-new-cluster` does. A new member also gets this record if that option is still set when
+ * the member starts. The record keeps the option from causing another repair after a restart.
  */
 interface ForcedMark {
   readonly formerClusterId: bigint;

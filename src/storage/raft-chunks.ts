@@ -101,8 +101,8 @@ export class RaftChunks {
   /**
    * Switches to `database`, which must be empty, and yields one operation for each chunk that ends
    * after `index`. Each operation copies its chunk to `database`. The chunks are read one at a
-   * time, so `sum` is not valid until the last operation has been yielded. The caller must first
-   * write all operations that `takeOperations` has returned.
+   * time, so `sum` is not valid until the last operation has been yielded. Before calling this
+   * method, the caller must write all operations that `takeOperations` has returned.
    *
    * @throws CorruptRecordError
    */

@@ -20,7 +20,7 @@ import { TestMember } from './test-member.js';
  * | code              | meaning                                                                   |
  * |-------------------|---------------------------------------------------------------------------|
  * | TESTING_TOO_LONG  | a condition was not fulfilled within the limit of simulated time          |
- * | TESTING_BAD_CALL  | an unknown member or option, or two calls that advance time at once       |
+ * | TESTING_BAD_CALL  | an unknown member or option, or two concurrent calls that advance time    |
  */
 export class TestingError extends RaftkvError {
   /** The kind of the error. */

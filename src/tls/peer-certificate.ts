@@ -145,8 +145,8 @@ const SERVER_USAGES: readonly string[] = ['1.3.6.1.5.5.7.3.1', '2.5.29.37.0'];
  * members' certificates may also sign certificates for clients and other servers. The certificate
  * must therefore name the member's host and be valid for use by a server.
  *
- * @param hosts the hosts in the member's peer URLs, or null if the caller does not say which member
- *   it is
+ * @param hosts the hosts in the member's peer URLs, or null if the certificate's owner has not said
+ *   which member it is
  */
 export function notMemberReason(
   certificate: PeerCertificate,

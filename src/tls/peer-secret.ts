@@ -120,9 +120,9 @@ export class PeerSecret {
 
 /**
  * Sends the greeting and reads the answer. A peer that runs release 0.2.0 closes the connection
- * when it receives this greeting, and writes a misleading reason to its own log. If the connection
- * closes, the error that this function throws therefore names that release as a possible cause, and
- * explains how to upgrade it.
+ * when it receives this greeting, and writes a misleading reason to its own log. So if the
+ * connection closes, this function throws an error that names that release as a possible cause and
+ * explains how to upgrade the peer.
  */
 async function greet(socket: Socket, greeting: Buffer): Promise<Buffer> {
   try {
@@ -149,8 +149,8 @@ export function acceptCaller(socket: Socket, secret: PeerSecret | null): Promise
     }
     const protocol = detectProtocol(start);
     if (protocol === 'TLS' || protocol === 'HTTP/1.1') {
-      // Send an HTTP error response. It shows both TLS and HTTP/1.1 callers that they have reached
-      // the wrong port.
+      // Send an HTTP error response. Whether the caller uses TLS or HTTP/1.1, the response tells it
+      // that it has reached the wrong port.
       await send(socket, NOT_SUPPORTED);
       throw new Error(WRONG_PROTOCOL[protocol]);
     }

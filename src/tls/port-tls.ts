@@ -87,7 +87,7 @@ export async function systemTls(): Promise<ClientTls> {
   return { source: await systemSource, verifies: true, allowed: ANY_NAME };
 }
 
-/** Reads the files of the plan. Rejects with TlsFileError if one is unusable. */
+/** Reads the files that `plan` names. Rejects with TlsFileError if one is unusable. */
 export async function openTls(
   plan: TlsPlan,
   own: {

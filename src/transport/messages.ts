@@ -182,7 +182,9 @@ function checkTermHistory({ length }: readonly raft.EntryId[] = []): void {
 
 function checkVote({ term, lastLogTerm, logSummary }: raft.RequestVoteArgs): void {
   checkTermHistory(logSummary?.termHistory);
-  if (lastLogTerm > term) throw malformed(`last log term ${lastLogTerm} is above term ${term}`);
+  if (lastLogTerm > term) {
+    throw malformed(`the last log term ${lastLogTerm} is above the candidate's term ${term}`);
+  }
 }
 
 /**

@@ -258,7 +258,7 @@ export class Peer {
         failures++;
         // A joining peer first rejects connections, and then closes its port for a moment when it
         // becomes a member. Counted together, these failures would get the peer reported as
-        // unreachable. A rejection shows that the peer is running, so it restarts the count.
+        // unreachable. A rejection shows that the peer is running, so reset the count.
         if (thrown instanceof RejectedError) unexpected = 0;
         unexpected = this.options.mayBeAbsent?.(this.id) ? 0 : unexpected + 1;
         if (!signal.aborted) this.#onUnconnected(url, asError(thrown), unexpected);

@@ -76,7 +76,7 @@ test('status and doctor behind a forwarded port, while members fail', options, a
 
   const healthy = await shows('status', 0, /^cluster healthy: 3 of 3 members/m);
   assert.equal(healthy.match(/ leader /g)?.length, 1);
-  await shows('doctor', 0, /^warning +client URLs +from here, n1, n2, n3 do not answer at/m);
+  await shows('doctor', 0, /^warning +client URLs +from this machine, n1, n2, n3 do not answer/m);
   const replace = 'member replace n3 n4 --peer-urls=http://h4:2380 --dry-run';
   await shows(replace, 1, /member n3 is running/);
 

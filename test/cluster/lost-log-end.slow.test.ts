@@ -58,7 +58,7 @@ test(
     await third.kill();
     await put('written by the leader and the member that had lost entries');
 
-    await leader.logs(/the disk of a peer has lost log entries that it had acknowledged/);
+    await leader.logs(/the disk of a peer has lost log entries that the peer had acknowledged/);
     third.start();
     await cluster.ready();
     await assertMembersEqual(cluster);

@@ -97,7 +97,7 @@ test(
     assert.equal(await replaced.ended(), 1);
     assert.match(
       replaced.log,
-      /was added to cluster \w+, which is already running; start it with .*-state existing/,
+      /was added to cluster \w+, which is already running; start this member .*-state existing/,
     );
     replaced.start(['--initial-cluster-state=existing']);
     await cluster.memberReady(replaced);

@@ -361,7 +361,7 @@ test('warns about URLs that other machines cannot use, and about TLS options for
   assert.deepEqual(
     (await load(['--cert-file=/c', '--key-file=/k', '--trusted-ca-file=/a'])).warnings,
     [
-      '--listen-client-urls http://localhost:2379 is not encrypted: TLS options have no effect on it',
+      '--listen-client-urls http://localhost:2379 is not encrypted: TLS options have no effect on http URLs',
     ],
   );
 });

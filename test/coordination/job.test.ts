@@ -234,7 +234,7 @@ test('a schedule that does not advance is reported', async () => {
   const { clock, log, start } = await replicas();
   start(undefined, { schedule: (after) => after });
   await clock.run(3_500);
-  assert.match(String(log.lines[0]?.err), /the schedule must return a Date after 1970/);
+  assert.match(String(log.lines[0]?.err), /the schedule must return null or a Date after 1970/);
 });
 
 for (const skewMs of [24 * HOUR_MS, -24 * HOUR_MS]) {

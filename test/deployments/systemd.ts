@@ -133,8 +133,7 @@ peer-secret-optional: true
 auth-token: jwt,sign-method=HS256,priv-key=/etc/raftkv/jwt.key
 END
     chmod -R go-rwx .; systemctl start raftkv`,
-    async () =>
-      assert.match(await journal(h3), /tls.crt is a copy made by systemd, so a renewal needs/),
+    async () => assert.match(await journal(h3), /tls.crt is a copy made by systemd, so the member/),
   );
 
   testChange(

@@ -43,7 +43,7 @@ test('a member admits a replica only if that replica answers at each of its URLs
   const refusal = new RegExp(`${formatId(8n)}, answers at ${foreign}`);
   await assert.rejects(admit(foreign), refusal);
   await assert.rejects(admit(own, foreign), refusal);
-  await assert.rejects(admit(await freeUrl()), /it cannot be reached at/);
+  await assert.rejects(admit(await freeUrl()), /the replica cannot be reached at/);
   await assert.rejects(admit(), /its peer URLs are not valid/);
   assert.equal(server.member.members().length, 1);
 

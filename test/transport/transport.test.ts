@@ -130,7 +130,7 @@ test('a member is not notified of its removal by a timeline that may not be its 
   });
   for (const [id, reason] of [
     [2n, /^timeline mismatch/],
-    [0n, /perhaps in another timeline/],
+    [0n, /cannot confirm the removal/],
   ] as const) {
     const me = new TestMember(t, ME, inTimeline(id));
     const peer = new TestMember(t, PEER, inTimeline(1n));

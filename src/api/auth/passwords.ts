@@ -153,7 +153,7 @@ export class Passwords {
     if (cost < MIN_COST || cost > MAX_COST) return this.#unknownHash;
     if (cost <= Math.max(this.cost, MAX_FOREIGN_COST)) return `$2a$${digits}$${rest}`;
     const remedy = `set a new password, or use --bcrypt-cost=${cost}`;
-    const reason = `its bcrypt cost ${cost} is too high; ${remedy}`;
+    const reason = `the stored hash's bcrypt cost ${cost} is too high; ${remedy}`;
     this.logger.warn({ user: shortText(name), reason }, 'cannot verify the password of a user');
     return this.#unknownHash;
   }

@@ -13,7 +13,7 @@ const METADATA_PREFIX = 'grpc-metadata-';
 
 /** A call over HTTP, as its handler sees it. */
 export class GatewayCall implements UnaryContext {
-  /** As in etcd, a client certificate does not authenticate calls of the gateway. */
+  /** As in etcd, a client certificate does not authenticate calls made through the gateway. */
   readonly peerCommonName = null;
   readonly peerAddress: string;
   readonly remainingMs = Infinity;
@@ -80,7 +80,8 @@ export class GatewayCall implements UnaryContext {
     const parts = request.iterator({ destroyOnReturn: false }) as AsyncGenerator<Buffer, void>;
     try {
       for (;;) {
-        // Reading fails only when the connection has ended. That cancels the call.
+        // Reading fails only when the connection has ended, and the end of the connection cancels
+        // the call.
         const next = await parts.next().catch(() => this.memory.evict());
         if (!next || next.done || this.budget.isCancelled) return;
         await this.memory.finish(take(next.value));

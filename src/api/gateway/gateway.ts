@@ -48,8 +48,8 @@ const JSON_OVERHEAD_BYTES = 64 * 1024;
 /** If a request is larger than this, its credentials are checked before its body is read. */
 const MAX_ANONYMOUS_BYTES = 64 * 1024;
 /**
- * The size limit for one object in the body of a stream. The limit is small because an incomplete
- * object is parsed again each time another chunk arrives.
+ * The size limit for one JSON object in the request body of a streaming call. The limit is small
+ * because an incomplete object is parsed again each time another chunk arrives.
  */
 const MAX_OBJECT_BYTES = 16 * 1024;
 const BETWEEN_OBJECTS = /(?<=\})\s*(?=\{)/;
@@ -100,8 +100,8 @@ export class Gateway {
     this.#open.add(call);
     response.once('close', () => this.#open.delete(call));
     try {
-      // If the server stops during the following wait, `drain` must end this call. It ends only
-      // calls that have a cancel listener, so set an empty one.
+      // If the server stops during the following wait, `drain` must end this call. `drain` ends
+      // only calls that have a cancel listener, so set a listener that does nothing.
       call.onCancel(() => undefined);
       await this.options.serving;
       call.onCancel(null);
@@ -123,7 +123,7 @@ export class Gateway {
       handler(message, call, (failure, reply = EMPTY) => {
         call.onCancel(null);
         if (failure) return call.fail(failure);
-        // The state machine may be running this callback, so no exception may escape from it.
+        // This callback must not throw, because its caller may be the state machine.
         try {
           sendReply(method, call, reply);
         } catch (thrown) {

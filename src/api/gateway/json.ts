@@ -212,7 +212,8 @@ export function* toJson(type: MessageType<unknown>, bytes: Uint8Array): Generato
     yield JSON.stringify(convertMessage(type, type.decode(bytes)));
     return;
   }
-  // Embedded messages are converted one by one, and all other fields at the end.
+  // Embedded messages are converted one by one. All other fields are collected, and converted
+  // together at the end.
   const others: Uint8Array[] = [];
   let last: Field | undefined;
   const reader = new WireReader(bytes);

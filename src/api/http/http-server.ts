@@ -31,7 +31,7 @@ const STALL_MS = 60_000;
 
 /**
  * The size limit for the headers of a request. It is generous because a browser's request to
- * localhost carries the cookies of every program on that machine.
+ * localhost carries the cookies of all web applications on localhost, whatever their port.
  */
 const MAX_HEADER_BYTES = 64 * 1024;
 

@@ -68,7 +68,8 @@ export function servedElsewhere(version: string): RequestListener {
     sendText(
       response,
       421,
-      'Misdirected Request: this URL serves only gRPC; use --listen-client-http-urls for HTTP\n',
+      'Misdirected Request: this URL serves only gRPC; ' +
+        'send HTTP requests to a URL listed in --listen-client-http-urls\n',
     );
   };
 }

@@ -54,7 +54,8 @@ export class Authorizer {
    */
   checkRequest(method: Method, call: CallContext & WaitingCall, request: Buffer): Decision {
     const { name, access } = method;
-    // Do not check the token of a login, because clients may send their expired token with it.
+    // Do not check the token of a login request, because a client that logs in again may still send
+    // its expired token.
     if (name === 'Authenticate') return null;
     // An empty transaction needs no permission, so it needs no authenticated caller.
     const needed = request.length === 0 && access === 'KEYS' ? 'ANYBODY' : access;

@@ -156,7 +156,8 @@ export class ResponseEncoder {
     let headerBytes = this.#ids.length;
     if (revision > 0) headerBytes += 1 + varintSize(revision);
     if (term > 0) headerBytes += 1 + varintSize(term);
-    // Two ids, a revision and a term take at most 42 bytes, so the length takes one byte.
+    // Two ids, a revision and a term take at most 42 bytes, so the header's length fits in one
+    // byte.
     const response = responseWith(2 + headerBytes, body);
     response[0] = HEADER_TAG;
     response[1] = headerBytes;

@@ -183,9 +183,9 @@ export function snapshotHandler(
 ): StreamHandler {
   const open = new CallerTree();
   return responseStream(MaintenanceService.Snapshot, logger, async (_request, send, { budget }) => {
-    // The last two of the MAX_SNAPSHOTS slots are reserved, so that one caller cannot take them
-    // all. A caller may use them only if another caller has more than twice as many downloads in
-    // progress as this caller.
+    // The last two of the MAX_SNAPSHOTS slots are reserved, so that one caller cannot take every
+    // slot. A caller may use a reserved slot only if another caller has more than twice as many
+    // downloads in progress as this caller.
     const limit = open.hasLargerRival(budget.owner.path) ? MAX_SNAPSHOTS : MAX_SNAPSHOTS - 2;
     if (open.amount >= limit) throw new StatusError(TOO_MANY_REQUESTS);
     const usage = open.at(budget.owner.path);

@@ -322,7 +322,7 @@ export class Recipes {
    *
    * - A later call has written the key.
    * - The key existed before this call and is the oldest in the queue. An earlier call may then
-   *   have told its client that the key is the owner.
+   *   have told its client that the key owns the lock or leads the election.
    *
    * This method never rejects. If the cluster has no quorum, the key remains until its lease
    * expires.

@@ -172,7 +172,8 @@ export class EtcdBackup {
     if (lowestVersion([format, NEWEST_FORMAT]) !== format) {
       throw new NewerFormatError(
         `the backup has storage version ${format}, but raftkv ${VERSION} reads versions up to ` +
-          `${NEWEST_FORMAT}; use a later version of raftkv, or a backup from before the upgrade`,
+          `${NEWEST_FORMAT}; use a later version of raftkv, ` +
+          'or a backup that was taken before etcd was upgraded',
       );
     }
     this.#compactRevision = Math.max(
@@ -352,8 +353,8 @@ export class EtcdBackup {
 
   /**
    * If a key still refers to a missing lease after all changes have been read, writes that key
-   * again without a lease. Otherwise the restored member would refuse to start. The key is kept
-   * because etcd keeps it too, although etcd logs an error.
+   * again without a lease. The restored member would refuse to start if the reference remained. The
+   * key is kept because etcd keeps it too, although etcd logs an error.
    */
   *#withoutLease(): Iterable<KvWrite[]> {
     if (this.#orphans.size === 0) return;
@@ -422,7 +423,7 @@ export class EtcdBackup {
  */
 function decodeName(kind: 'user' | 'role', name: Buffer): string {
   if (!Buffer.from(name.toString()).equals(name)) {
-    throw new SnapshotStreamError(`the name of ${kind} ${name.toString('hex')} is not UTF-8`);
+    throw new SnapshotStreamError(`a ${kind} name is not UTF-8 (in hex: ${name.toString('hex')})`);
   }
   return name.toString();
 }

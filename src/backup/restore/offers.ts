@@ -14,7 +14,7 @@ import type { ClusterMember } from './new-member.js';
  * The maximum number of backups listed in the message that asks the operator to choose one.
  */
 const MAX_LISTED = 10;
-/** The rank of an offer whose `--restore-from` is a file. */
+/** The highest priority of an offer. It applies if the member's `--restore-from` names a file. */
 const NAMED = 2;
 
 /**
@@ -102,8 +102,8 @@ export function chooseBeginning(candidates: readonly Candidate[]): Beginning {
 }
 
 /**
- * Returns the priority of an offer. It is highest if `--restore-from` names a file, lower if it
- * names a folder or a missing path, and lowest if the offer comes from `--backup-dir`.
+ * Returns the priority of an offer. The priority is highest if `--restore-from` names a file, lower
+ * if that flag names a folder or a missing path, and lowest if the offer comes from `--backup-dir`.
  */
 function rank({ backup, isChosen }: RestoreOffer): number {
   return backup?.isNamed ? NAMED : Number(isChosen);

@@ -66,8 +66,8 @@ export function createS3Client(): Sdk.S3 {
     forcePathStyle: style === 'path',
     // BackupBucket retries requests itself, because the SDK does not retry an interrupted download.
     maxAttempts: 1,
-    // Many stores other than Amazon's support neither the newer checksums nor the
-    // `Expect: 100-continue` header.
+    // Many S3-compatible stores do not support the newer checksums or the `Expect: 100-continue`
+    // header.
     requestChecksumCalculation: 'WHEN_REQUIRED',
     responseChecksumValidation: 'WHEN_REQUIRED',
     expectContinueHeader: false,
@@ -98,7 +98,8 @@ function loadSdk(): typeof Sdk {
   } catch (thrown) {
     const [reason] = asError(thrown).message.split('\n');
     throw new ConfigError(
-      `access to a bucket needs the AWS SDK: ${reason}; run \`npm install @aws-sdk/client-s3\``,
+      `access to a bucket needs the AWS SDK, which cannot be loaded: ${reason}; ` +
+        'run `npm install @aws-sdk/client-s3`',
     );
   }
 }

@@ -122,8 +122,8 @@ function formatSettings(own: Issued, all: readonly Issued[]): string {
     `listen-client-urls: https://${formatAddress(isLocal ? host : '0.0.0.0', CLIENT_PORT)}\n`,
     isLocal ? `listen-peer-urls: ${peerUrl}\n` : '',
     `initial-advertise-peer-urls: ${peerUrl}\n`,
-    '# Each host in "join" must exist. When you replace a member, ' +
-      "delete the old member's certificate folder.\n",
+    '# Each host in "join" must exist. The list is built from the certificate folders,\n' +
+      "# so when you replace a member, delete the old member's folder.\n",
     `join: "${peers.join()}"\n`,
     peers.length < DEFAULT_VOTERS ? 'voters: 1\n' : '',
   ].join('');
@@ -165,7 +165,7 @@ function find(all: readonly Issued[], name: string, directory: string): Issued {
   const found = all.find((issued) => issued.name === name);
   if (found !== undefined) return found;
   const names = all.map((issued) => issued.name).join(', ') || 'none';
-  throw badArguments(`${directory} has no certificate for ${name}; it has ${names}`);
+  throw badArguments(`directory ${directory} has no certificate for ${name}; it has ${names}`);
 }
 
 const create = defineCommand({
@@ -223,7 +223,7 @@ const renew = defineCommand({
   usage: 'certs renew [names...]',
   description:
     'Renews the named certificates, or all certificates if no name is given. Keeps the private ' +
-    'keys, so only tls.crt changes. To replace the hosts of a member as well, give its name as ' +
+    'keys, so only tls.crt changes. To replace the hosts of a member as well, specify it as ' +
     'NAME=HOST,HOST.',
   flags: { dir, days },
   examples: ['raftkv certs renew', 'raftkv certs renew n3=h3,h9  # before n3 moves to h9'],

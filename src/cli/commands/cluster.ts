@@ -381,7 +381,7 @@ const maintenanceCommands: readonly Command[] = [
       'Lists all alarms. NOSPACE: the storage quota is exceeded. ' +
       "CORRUPT: a member's data differs from the data of the other members. " +
       'RESTORED: the cluster lost its data, and was restored from a backup. ' +
-      'DIVERGED: a member has acknowledged writes that the cluster has lost.',
+      'DIVERGED: the cluster has lost writes that a member had acknowledged.',
     examples: ['raftkv alarm list  # prints nothing when there is no alarm'],
     async run({ globals }) {
       const response = await withClient(globals, listAlarms);

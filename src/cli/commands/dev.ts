@@ -32,7 +32,7 @@ export interface Layout extends InitialMember {
 }
 
 /**
- * Plans the members n1, n2, and so on.
+ * Chooses the ports and file paths for the members n1, n2, and so on.
  * @param basePort the client port of n1, or 0 to use the same ports as etcd's examples
  */
 export function planLayouts(members: number, directory: string, basePort: number): Layout[] {

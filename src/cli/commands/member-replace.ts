@@ -49,7 +49,7 @@ export function planReplacement(
     );
   }
   // If no member has the given ID, either an earlier run has removed the failed member, or the ID
-  // is wrong. A wrong ID is likely if another member is down.
+  // is wrong. If another member is down, the user probably meant that member.
   if (failed === undefined && !joined?.isLearner && stopped.length > 0) {
     reject(
       `no member has the ID ${formatId(failedId)}, but ` +

@@ -71,9 +71,9 @@ function describeConsequences(plan: RepairResponse): string {
   const lines = [
     `These voters do not answer: ${missing.join(', ')}.`,
     `${name} becomes a new cluster, with its data up to revision ${revision}` +
-      (unappliedEntries > 0 ? ` and the rest of its log (entries: ${unappliedEntries}).` : '.'),
+      (unappliedEntries > 0 ? ` and its unapplied log entries (${unappliedEntries}).` : '.'),
     ...(survivors.length > 0
-      ? [`These members answer, and have no newer data: ${survivors.join(', ')}.`]
+      ? [`These members answer, and have no newer data than ${name}: ${survivors.join(', ')}.`]
       : []),
     '',
     '- Writes that only the missing voters have stored are lost, even acknowledged ones.',

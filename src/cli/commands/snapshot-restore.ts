@@ -33,7 +33,7 @@ import { saveAt, saveToFile } from './snapshot-save.js';
  * the restored records, and for LevelDB's compactions.
  */
 const COPIES = 3;
-/** How long the command waits for the first scheduled backup of the new timeline. */
+/** How long the command waits for the first scheduled backup after the restore. */
 const BACKUP_WAIT_MS = 20_000;
 const BACKUP_POLL_MS = 250;
 
@@ -235,7 +235,8 @@ async function saveCurrentState(id: bigint, options: RunningRestore, signal: Abo
     await saveToFile(globals, file, signal);
     if (await withBackup(file, {}, (saved) => saved.hasLease(id))) return;
     throw commandError(
-      'the restore was cancelled, or the member lags behind; try another endpoint',
+      'the restore was cancelled, or the member that sent the state lags behind; ' +
+        'try another endpoint',
     );
   };
   return saveAt(saveTo, nameForSafetyBackup, keyPath, signal, save).catch((thrown: unknown) => {

@@ -119,7 +119,7 @@ export async function saveAt(
 /**
  * Refuses to save an unencrypted backup in the folder if the cluster encrypts its own backups. The
  * unencrypted file could block a later restore, because a member with a backup key refuses such a
- * file and waits.
+ * file, and waits instead of starting.
  */
 async function requireUnencryptedBackups(globals: Globals, folder: string): Promise<void> {
   const answer = await send(globals, ClusterStatusService.Members, {}).catch((thrown: unknown) => {

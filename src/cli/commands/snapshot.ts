@@ -123,7 +123,7 @@ const restore = defineCommand({
       'n1=http://h1:2380,n2=http://h2:2380,n3=http://h3:2380 --initial-advertise-peer-urls ' +
       'http://h1:2380',
     'raftkv snapshot restore backup.db --data-dir n1 --bump-revision 1000000000 ' +
-      '--mark-compacted  # makes clients that store revisions reset their caches and watches',
+      '--mark-compacted  # clients that track revisions will reset their caches and watches',
   ],
   async run({ args: [backup = ''], flags, given, globals }) {
     if (!Object.keys(directoryFlags).some((name) => given.has(name))) {

@@ -8,8 +8,8 @@ import { ExitCode } from '../failure.js';
 import { alignedLines, humanBytes, writeResult } from '../output.js';
 
 /**
- * The exit code for each severity of the summary. If the summary is critical, the command exits
- * with the code for an unhealthy cluster.
+ * The exit code for each severity of the summary. The severity `critical` is not listed here,
+ * and results in `ExitCode.unhealthy`.
  */
 const EXIT_CODES: Readonly<Record<string, ExitCode>> = {
   ok: ExitCode.ok,

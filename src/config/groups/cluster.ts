@@ -190,7 +190,7 @@ export const consensus = {
     defaultText: '5000',
     help:
       'Number of applied entries to keep in memory so that a follower that is down ' +
-      'can catch up without a snapshot.',
+      'can later catch up without a snapshot.',
   },
   unsafeNoFsync: {
     kind: boolean,

@@ -51,7 +51,7 @@ export const maintenance = {
     kind: duration(0, YEAR),
     defaultText: '0s',
     help:
-      'Interval at which the leader compares all data across the members, such as 12h. If the ' +
+      'Interval, such as 12h, at which the leader compares all data across the members. If the ' +
       'data differs, the leader raises the CORRUPT alarm. 0s disables the check.',
   },
   compactHashCheckEnabled: {
@@ -83,8 +83,8 @@ export const maintenance = {
     kind: wholeNumber(0, 100_000),
     defaultText: '7',
     help:
-      'Number of backups to keep. 0 keeps all backups. Backups made before a restore are never ' +
-      'removed.',
+      'Number of backups to keep. 0 keeps all backups. Backups that are older than the latest ' +
+      'restore are never removed.',
   },
   backupKeyFile: {
     kind: file,

@@ -56,7 +56,7 @@ export interface Row {
 /** Presents the keys that begin with a prefix as a tree. Only the visible parts are loaded. */
 export class KeyTree {
   root: Folder;
-  /** The tree contains all changes up to this revision. It is 0 until something is loaded. */
+  /** The revision up to which the tree contains all changes, or 0 until something is loaded. */
   revision = 0;
   /** The children of the root and of all open folders, sorted by path. */
   readonly rows = signal<readonly Row[]>([]);

@@ -23,8 +23,8 @@ function leave(): void {
 }
 
 /**
- * Shows one key. The parent passes the path as the Preact `key`, so that this component's state is
- * reset when another key is selected.
+ * Shows the key whose name is `path`. The parent also passes that name as Preact's `key` prop, so
+ * that this component's state is reset when another key is selected.
  */
 export function KeyPanel({ path }: { readonly path: Bytes }) {
   const { value: watched, failure } = useFollowed((signal) => followKey(path, signal), []);

@@ -246,8 +246,8 @@ function Placeholder({ tree, row }: { readonly tree: KeyTree; readonly row: Row 
 const MAX_CHANGES_PER_SECOND = 500;
 
 /**
- * Adds and removes keys as clients change them. Returns true if it has stopped doing so because the
- * rate of changes exceeded MAX_CHANGES_PER_SECOND.
+ * Updates the tree as clients create and delete keys. Returns true if the updates have stopped
+ * because the rate of changes exceeded MAX_CHANGES_PER_SECOND.
  */
 function useLiveChanges(tree: KeyTree): boolean {
   const isTooBusy = useRef(false);

@@ -91,8 +91,8 @@ export class LeaderTerm {
 
   /**
    * Fires when the work must stop. This happens when the leadership is lost, when the signal passed
-   * to `lead` fires, and when the coordinator is closed. If the lease cannot be renewed, it fires
-   * before the lease can expire on the server.
+   * to `lead` fires, and when the coordinator is closed. If the lease cannot be renewed, this
+   * signal fires before the lease can expire on the server.
    */
   get signal(): AbortSignal {
     return this.#lock.signal;

@@ -176,7 +176,7 @@ export function tickAfter(schedule: Schedule, time: number): number {
   if (isDate(tick) && tick.getTime() > time) return tick.getTime();
   const result = isDate(tick) ? tick.toJSON() : `a value of type ${typeof tick}`;
   throw badArgument(
-    `the schedule must return a Date after ${formatTime(time)} or null, not ${result}: ` +
+    `the schedule must return null or a Date after ${formatTime(time)}, not ${result}: ` +
       'compute the tick from the argument that the function receives, not from the current time',
   );
 }

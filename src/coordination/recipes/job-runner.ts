@@ -115,8 +115,8 @@ export class JobRunner extends Participant {
   #aloneUntil: number | undefined;
   /**
    * The time at which this replica noticed that the cluster was restored from a backup. After a
-   * restore, the job gives up on the ticks that may already have run, and a tick that is scheduled
-   * after this time is not one of them. The field is set only if no other host has published a
+   * restore, the job gives up on the ticks that may already have run. It does not give up on ticks
+   * that are scheduled after this time. The field is set only if no other host has published a
    * clock reading.
    */
   #restoreSeenAt: number | undefined;

@@ -139,8 +139,8 @@ export class Lock implements AsyncDisposable {
     runUntil(untilClosed(context), [lease.signal], (operation) =>
       this.#watchKey(operation, position.revision),
     ).catch((thrown: unknown) => {
-      // The lock counts as lost if its key cannot be watched. The exception is a closed
-      // coordinator, which ends the watch on purpose and revokes the lease itself.
+      // The lock counts as lost if its key cannot be watched, unless the coordinator is closed. A
+      // closed coordinator ends the watch on purpose and revokes the lease itself.
       if (!closing.ended.aborted) {
         lease.lose(`key ${this.key} cannot be watched (${String(thrown)})`);
       }

@@ -135,7 +135,7 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
   /**
    * True if the map may lack a write that was acknowledged more than `staleAfterMs` ago. This
    * happens if the client is cut off from the majority or the watch lags behind. A stale map keeps
-   * its content, and catches up by itself. The value is also true after {@link LiveMap.signal} has
+   * its content, and catches up by itself. `isStale` is also true after {@link LiveMap.signal} has
    * fired.
    */
   get isStale(): boolean {

@@ -57,8 +57,8 @@ const RETRY_DELAY_MS = 1_000;
 export interface OnceOptions extends Call {
   /**
    * How long the cluster remembers that the work is done, in milliseconds. A call after that time
-   * runs the work again. The record can stay up to 10% longer, because records share leases.
-   * Default: 48 hours.
+   * runs the work again. The key that marks the work as done can stay up to 10% longer, because
+   * such keys share leases. Default: 48 hours.
    */
   readonly keepMs?: number | undefined;
   /**

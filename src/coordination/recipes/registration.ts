@@ -149,7 +149,10 @@ export class Registration<in T = string> implements AsyncDisposable {
     return this.close();
   }
 
-  /** Puts the key if it is absent or ours. Otherwise rejects with COORDINATION_CONFLICT. */
+  /**
+   * Writes the key if it is absent or still belongs to this registration. Otherwise rejects with
+   * COORDINATION_CONFLICT.
+   */
   async #putIfOwn(operation: Operation): Promise<void> {
     const key = this.#rawKey;
     const lease = this.#lease;

@@ -61,8 +61,8 @@ export async function hostMember(parts: HostParts): Promise<void> {
   if (unlock === null) return;
   try {
     const nodes = new NodeServer(options, config, logger);
-    // Listen on the socket before starting the member, which can be slow, so that other processes
-    // can already connect and wait for it.
+    // Starting the member can be slow. Listen on the socket first, so that other processes can
+    // already connect and wait for the member.
     const stopListening = await listenPrivately(memberSocket(config.dataDir), (socket) =>
       nodes.accept(socket),
     );
@@ -156,8 +156,8 @@ async function runMember(
     throw failure;
   }
   // `handOver` may transfer the leadership and have another replica replace this member as a voter.
-  // That can take seconds. Call `drain`, which stops the nodes from sending calls, only afterwards,
-  // so that other processes can use the member in the meantime.
+  // That can take seconds, and other processes should be able to use the member in the meantime.
+  // So call `handOver` before `drain`, which stops the nodes from sending calls.
   await server.member.selfManagement.handOver(await nodes.hasSuccessor());
   await nodes.drain();
   await server.stop();

@@ -216,8 +216,9 @@ export class NodeSession {
       hasRoom: (bytes) => {
         if (call.budget.hasRoom(bytes)) return true;
         // Wait for room in the memory budget. If the node is already behind in reading its
-        // responses, also wait for it to catch up. Decide this once, when the wait begins. If the
-        // node falls behind only later, the stream is still woken as soon as the budget has room.
+        // responses, also wait for it to catch up. Whether the node is behind is checked only once,
+        // when the wait begins. If the node falls behind later, the stream is still woken as soon
+        // as the budget has room.
         const needsNode = memory.isSlow(this.frames.queuedBytes);
         const isOver = (): boolean =>
           call.budget.isCancelled || (needsNode ? call.budget : memory).hasRoom(bytes);

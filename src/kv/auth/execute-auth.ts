@@ -32,7 +32,7 @@ import {
 } from './auth-store.js';
 
 /**
- * Executes a command that changes users and roles. The caller has checked the permissions.
+ * Executes a command that changes users and roles. `execute` has already checked the permissions.
  *
  * @throws KvError if the command is rejected, in which case nothing has changed
  */

@@ -137,9 +137,9 @@ export class Autopilot {
   #observe(): ObservedMember[] {
     const { memberId, clock, consensus, electionTimeoutMs, members } = this.context;
     const now = clock.now();
-    // Measure silence and stalls from zero again in a new term, or if the last observation was long
-    // ago. In the second case this process may have been suspended, which would make the other
-    // members appear silent.
+    // If the term has changed, or the last observation was long ago, measure silence and stalls
+    // from zero again. In the second case this process may have been suspended, which would make
+    // the other members appear silent.
     if (this.#term !== consensus.term || now - this.#watchedAt > 2 * electionTimeoutMs) {
       this.#term = consensus.term;
       this.#watchingSince = now;

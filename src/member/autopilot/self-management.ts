@@ -95,9 +95,9 @@ export class SelfManagement {
     const { selfManagement } = this.context;
     if (selfManagement === undefined) return undefined;
     // With `staysMember`, a temporary member announces itself as persistent so that it is not
-    // removed. It does so only after it has become a learner. A persistent member may keep its vote
-    // when it stops, and if the expected restart never happened, the cluster would be left with a
-    // voter that never returns.
+    // removed. It does so only after it has become a learner, because a persistent member may keep
+    // its vote when it stops. If this member kept its vote and the expected restart never happened,
+    // the cluster would be left with a voter that never returns.
     const isKept = this.#staysMember && this.#own?.isLearner === true;
     return { isTemporary: selfManagement.leavesOnStop && !isKept, isStopping: this.#isStopping };
   }

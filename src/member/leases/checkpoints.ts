@@ -6,11 +6,11 @@ import type { MemberContext } from '../context.js';
 
 /** How often the leader looks for leases that need a checkpoint. */
 const SCAN_INTERVAL_MS = 5000;
-/** Leases whose TTL is at most this many scan intervals (one minute) get no checkpoints. */
+/** Leases whose TTL is at most this many scan intervals (one minute in all) get no checkpoints. */
 const SHORT_TTL_INTERVALS = 12;
 /**
  * How far the remaining time of a long lease may drop before the lease must get a checkpoint, in
- * scan intervals (five minutes, as in etcd).
+ * scan intervals. This amounts to five minutes, as in etcd.
  */
 const MAX_UNRECORDED_INTERVALS = 60;
 /** The maximum number of checkpoints in one command, as in etcd. */

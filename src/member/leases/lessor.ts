@@ -128,7 +128,7 @@ export class Lessor {
    *
    * The first time this is true in a term, the method also restarts the timers of all leases. It
    * extends each timer by an election timeout, because the cluster may have had no leader for that
-   * long, and clients cannot renew leases without one.
+   * long, and clients cannot renew leases without a leader.
    */
   #leads(): boolean {
     const { consensus, kv, electionTimeoutMs } = this.context;

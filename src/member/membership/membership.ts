@@ -87,10 +87,10 @@ export class Membership {
   }
 
   /**
-   * Adds a replica as a learner that the autopilot manages, and resolves to the new list. Works
-   * even while a voter is down, or if another member has the same URLs. The call can be repeated.
-   * Rejects with MEMBER_NOT_FOUND if the id belongs to a removed member. It can also reject with
-   * the same errors as `change`.
+   * Adds a replica as a learner that the autopilot manages, and resolves to the new member list.
+   * Works even while a voter is down, or if another member has the same URLs. The call can be
+   * repeated. Rejects with MEMBER_NOT_FOUND if the id belongs to a removed member. It can also
+   * reject with the same errors as `change`.
    */
   async admit({
     id,
@@ -103,8 +103,8 @@ export class Membership {
         'this member has not received the data of the cluster yet',
       );
     }
-    // Add the replica as a temporary member. The leader then removes it quickly if it disappears
-    // before its first start, when it has no data to lose.
+    // Add the replica as a temporary member. If the replica disappears before its first start, the
+    // leader then removes it quickly. That is safe, because the replica has no data to lose yet.
     const management = { isTemporary: true, isStopping: false };
     const reason = 'it has asked to join';
     try {

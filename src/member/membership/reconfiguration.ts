@@ -286,8 +286,8 @@ function checkVoters(
   view: ClusterView,
   needed: { readonly started: number; readonly healthy: number },
 ): RefusalCode | null {
-  // A member publishes its name when it starts for the first time. A member that answers has
-  // started, even if it has not published yet.
+  // A member publishes its name when it starts for the first time. A healthy member also
+  // counts as started, even if it has not published its name yet.
   const started = voters.filter(({ id, name }) => name !== '' || view.isHealthy(id));
   if (started.length < needed.started) return 'MEMBER_NOT_ENOUGH_STARTED';
   const healthy = voters.filter(({ id }) => view.isHealthy(id));

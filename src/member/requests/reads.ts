@@ -52,8 +52,8 @@ export class ReadBarrier {
    *
    * @param canSkipApply is called if the read index is confirmed, but some entries up to that index
    *   are not applied yet. It returns true if the caller does not need those entries
-   * @param call the object in which this method records when the leader was confirmed and when the
-   *   entries were applied
+   * @param call the object in which this method records two times: when the leader was confirmed,
+   *   and when the entries were applied
    * @param begunAt the clock reading (ms) at which the read began. Default: now
    */
   pass(
@@ -308,7 +308,7 @@ export class Queries {
     const { budget = MEMBER_BUDGET } = call;
     if (budget.isCancelled) return;
     if (this.applier.isHoldingReads) {
-      // Many reads can arrive while a snapshot is installed. Free those that are cancelled
+      // Many reads can arrive while a snapshot is being installed. Free those that are cancelled
       // meanwhile, and pass the others through the scheduler again afterwards.
       const retry = budget.untilCancelled(() => this.#begin(call, workClass, done, open));
       return this.applier.read(retry);

@@ -105,7 +105,7 @@ export class DiskSpace {
     const { configuration } = consensus;
     const canLeave = hasQuorum(configuration, (id) => withSpace.includes(id));
     const now = clock.now();
-    // Count voters that do not answer as down only while this member has a leader. If it has no
+    // A silent voter counts as down only while this member has a leader. If there is no known
     // leader, this member itself may be the one that is cut off.
     const isSilent = isExhausted && !canLeave && consensus.hasActiveLeader();
     this.#silentSince = isSilent ? (this.#silentSince ?? now) : null;

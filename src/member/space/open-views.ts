@@ -3,9 +3,9 @@ import type { KvStoreOnDisk } from '../../storage/kv-store.js';
 
 const MIB = 1024 * 1024;
 /**
- * An open view (a LevelDB snapshot) prevents LevelDB from freeing removed data. The member closes a
- * view when the removed data that it retains exceed the size of the view's own data by this many
- * bytes.
+ * An open view (a LevelDB snapshot) prevents LevelDB from freeing removed data. A view may retain
+ * removed data up to the size of its own data plus this many bytes. If it retains more, the member
+ * closes it.
  */
 const KEPT_BYTES = 64 * MIB;
 /** The bytes that a view may retain when its reader has stalled or the disk is almost full. */

@@ -197,7 +197,7 @@ function* voters({ members, wantedVoters, hasMajority, needed }: Cluster): Gener
   }
   const { length } = members.filter((one) => !one.isLearner && one.voteChange !== 'losing');
   if (length % 2 === 0 && hasMajority) {
-    const message = `${length} voting members tolerate only as many failures as ${length - 1}`;
+    const message = `${length} voting members tolerate no more failures than ${length - 1} would`;
     yield finding('VOTERS_EVEN', message);
   }
   for (const [option, group] of groupBy(members, ({ votersOption }) => votersOption)) {
@@ -209,8 +209,8 @@ function* voters({ members, wantedVoters, hasMajority, needed }: Cluster): Gener
 }
 
 /**
- * Reports for each zone whether the cluster would survive its loss. Members without `--zone` are
- * grouped by host instead.
+ * Reports for each zone whether the cluster would survive the loss of that zone. Members without
+ * `--zone` are grouped by host instead.
  *
  * If no member has a zone, the report is made only if the cluster spans several hosts and at least
  * two voters share a host. With only one host, or with at most one voter per host, the report would
@@ -244,10 +244,10 @@ function* discovery({ members, reports }: Cluster): Generator<Finding> {
   if (reports.length < members.length) return;
   for (const gap of new Set(reports.flatMap(({ status }) => status.discoveryGaps))) {
     const group = reports.filter(({ status }) => status.discoveryGaps.includes(gap));
-    const risk = 'after a loss of all data, automatic restore would fail';
+    const risk = 'automatic restore would fail after a loss of all data';
     yield finding(
       'DISCOVERY_GAP',
-      `${risk}, because of a --join address of ${listNames(group)}: ${gap}`,
+      `${listNames(group)} found a problem with --join (${gap}), so ${risk}`,
       group,
     );
   }

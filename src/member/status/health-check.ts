@@ -40,7 +40,7 @@ export class HealthCheck {
     const isAwaited = (id: bigint): boolean => {
       const { isHealthy, stalledMs, storedIndex } = consensus.memberHealth(id);
       // Wait for healthy members to store the entry. Just after an election, no follower counts as
-      // healthy yet, so also wait for any voter until it has made no progress for `limitMs`.
+      // healthy yet, so also wait for every voter, unless it has been stalled for `limitMs`.
       const isUndecided = hasVote(consensus.configuration, id) && stalledMs < limitMs;
       return storedIndex < entry.index && (isHealthy || isUndecided);
     };

@@ -1,4 +1,4 @@
-/* The problems that a member can find without asking others. They are sent with its status. */
+/* The problems that a member can find without asking others. It reports them in its status. */
 import type { Owner } from '../../admission/callers.js';
 import { AlarmType } from '../../kv/alarms.js';
 import { shortText } from '../../lib/logger.js';

@@ -47,8 +47,8 @@ export interface HubOptions {
 /**
  * All watches of a member. Synced watches receive each revision before the next entry is applied. A
  * watch is unsynced if it lags behind, for example because it starts at a past revision or its
- * client read too slowly. runWatchCatchUp sends such a watch events from history. The watch becomes
- * synced in the same turn of the event loop in which it catches up.
+ * client read too slowly. `runWatchCatchUp` reads the missed events from history and sends them.
+ * The watch becomes synced in the same turn of the event loop in which it catches up.
  *
  * The memory that a watch uses depends neither on how far it lags behind, nor on the size of a
  * revision.
@@ -354,8 +354,8 @@ export class WatchHub {
   }
 
   /**
-   * Handles a large revision. Each watch that matches one of its changes becomes unsynced, and will
-   * read the revision from history. The other watches stay synced.
+   * Handles a large revision. Each watch that matches a change in that revision becomes unsynced,
+   * and will read the revision from history. The other watches stay synced.
    */
   *#unsyncMatching(log: ChangeLog, revision: number): Steps<void> {
     const seen = new Set<WatchGroup>();

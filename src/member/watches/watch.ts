@@ -16,7 +16,7 @@ export const WATCH_BYTES = 2000;
  *
  * - synced: receives each revision as it is applied
  * - unsynced: receives events from history until it is synced
- * - slow: its reader cannot take more events. Only the next revision is remembered
+ * - slow: its reader cannot take more events. The watch only remembers where to continue
  * - large: receives the revision `next` in parts, or waits for its turn to do so
  * - over: has ended because it was cancelled, its history was compacted, or the member has stopped
  */

@@ -250,7 +250,7 @@ function onLostEntries(
   if (progress.matchIndex < acknowledged) return; // an earlier reply already revealed the loss
   raft.ports.logger.error(
     { peer: formatId(peer), acknowledgedIndex: acknowledged },
-    'the disk of a peer has lost log entries that it had acknowledged; sending them again',
+    'the disk of a peer has lost log entries that the peer had acknowledged; sending them again',
   );
   progress.matchIndex = 0;
 }

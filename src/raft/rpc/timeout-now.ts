@@ -126,7 +126,7 @@ function handleTimeoutNow(raft: Raft, args: TimeoutNowArgs): void {
   if (!isFromLeader || !raft.mayCampaign || raft.pendingInstall) return;
   raft.ports.logger.info(
     { leaderId: formatId(args.leaderId) },
-    'the leader transfers leadership to this member',
+    'the leader is transferring leadership to this member',
   );
   startElection(raft, true);
 }

@@ -130,7 +130,10 @@ export function isWellFormedTable(table: Buffer, bounds: TableBounds): boolean {
   }
 }
 
-/** Among the versions of a key, the one with the higher sequence number comes first. */
+/**
+ * Whether the key `a` sorts before the key `b`. Among the versions of one key, the version with the
+ * higher sequence number comes first.
+ */
 function isBefore(a: Buffer, b: Buffer): boolean {
   const [aEnd, bEnd] = [a.length - VERSION_BYTES, b.length - VERSION_BYTES];
   const order = a.compare(b, 0, bEnd, 0, aEnd);

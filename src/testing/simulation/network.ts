@@ -157,7 +157,7 @@ export class Network {
     const { scheduler, links, observer, accepts } = this.options;
     const { rpc, from, boot, endpoint } = call;
     const to = endpoint.machine;
-    // The first request on a connection counts as sent only once both ends have accepted the
+    // The first request on a connection counts as sent only after both ends have accepted the
     // connection. Such a request is therefore reported to the observer when it arrives, and not
     // here.
     const isConnected =

@@ -124,7 +124,7 @@ const CRITICAL_STEPS = new Set([
   'restore: begun',
   'repair: begun',
   'log: receiving snapshot',
-  'log: the leader transfers leadership to this member',
+  'log: the leader is transferring leadership to this member',
   'log: this member cannot continue; rejoining the cluster as a new member',
   'change: appended',
   'change: of the voters',
