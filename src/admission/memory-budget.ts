@@ -275,9 +275,11 @@ export class MemoryBudget {
   }
 
   /**
-   * Chooses the connection to evict. The connection that was just charged is spared unless it is
-   * large. Without this rule, many small connections could fill the budget, and every larger
-   * request would be evicted as soon as it arrived.
+   * Chooses the connection to evict. Normally, it picks the user that holds the most memory, then
+   * that user's largest host, then that host's largest connection. The connection that was just
+   * charged is spared unless it holds more than an eighth of the budget. If it were never spared,
+   * many small connections could fill the budget, and any request bigger than theirs would be
+   * evicted as soon as it arrived.
    */
   #victimFor(charged: ConnectionMemory): ConnectionMemory {
     const sparedBytes = charged.heldBytes <= this.quarterBytes / 2 ? charged.heldBytes : 0;

@@ -1,4 +1,4 @@
-/* The messages between nodes and their member. README.md describes their order. */
+/* The messages between an `EmbeddedNode` and its member. README.md describes their order. */
 import type { CallStatus } from '../rpc/handlers.js';
 import type { PackedError } from './errors.js';
 import type { MemberPlan, SharedNodeOptions } from './node-options.js';
@@ -12,8 +12,8 @@ import type { MembershipChange, NodeStatus } from './status.js';
 export const PROTOCOL_VERSION = 1;
 
 /**
- * The member resends its state at this interval, so that its nodes can notice when the member's
- * process is suspended.
+ * The member resends its state at this interval, so that each connected `EmbeddedNode` can notice
+ * when the member's process is suspended.
  */
 export const STATE_INTERVAL_MS = 1_000;
 
@@ -74,7 +74,10 @@ export type MemberHead =
   | { readonly kind: 'stopping' }
   | { readonly kind: 'failed'; readonly error: PackedError };
 
-/** The state that the member pushes to its nodes, so that they can read it without a call. */
+/**
+ * The state that the member pushes to each connected `EmbeddedNode`, so that the node can read it
+ * without a call.
+ */
 export interface MemberState {
   readonly status: NodeStatus;
   readonly clientUrls: readonly string[];

@@ -48,8 +48,8 @@ export const SETTINGS_VERSION = 5;
 export const DIVERGED_ALARM_VERSION = 5;
 
 /**
- * The command version of release 0.2.0. Every cluster starts at this command version. This build
- * cannot apply commands of an earlier version.
+ * The command version of release 0.2.0. A cluster that this build creates starts at this command
+ * version. This build cannot apply commands of an earlier version.
  */
 export const FIRST_COMMAND_VERSION = 4;
 

@@ -34,8 +34,9 @@ import {
 /** The delay between two surveys while a process waits. */
 export const SURVEY_BACKOFF: Backoff = { firstMs: 50, maxMs: 500 };
 /**
- * The time limit of a wait that has `isLimited` set. The process waits this long instead of failing
- * at once, because the peers may be busy, or may not have applied the addition of this member yet.
+ * How long a joining process keeps trying to get the cluster's information from its peers before
+ * the start fails (see `isLimited` in decision.ts). It does not fail at once, because the peers may
+ * be busy, or may not have applied the addition of this member yet.
  */
 const JOIN_TIMEOUT_MS = 2_000;
 const MAX_RECENT_ANSWERS = 64;

@@ -93,8 +93,8 @@ export class Progress {
 
   /**
    * Index of the entry that removed the peer, or null. A removed peer does not count towards any
-   * majority. It keeps receiving the log until it knows that this entry is committed, so that it
-   * learns of its removal (thesis 4.2.2).
+   * majority. It keeps receiving the log so that it learns of its removal (thesis 4.2.2). The
+   * leader stops sending once the peer knows that this entry is committed, or at `leaveDeadline`.
    */
   leftAt: LogIndex | null = null;
   /** The clock reading (ms) at which the leader stops sending the log to a removed peer. */

@@ -179,7 +179,7 @@ export async function openPeerPort(
 }
 
 const refuseStream: StreamHandler = (call) => {
-  call.end({ code: Status.UNAVAILABLE, message: 'the peer is not a member yet' });
+  call.end({ code: Status.UNAVAILABLE, message: 'the called replica is not a member yet' });
   return { onMessage() {}, onEnd() {}, onCancel() {} };
 };
 

@@ -266,10 +266,7 @@ test('a job that a single replica has run ahead of time is reported, and starts 
   start();
   start();
   await clock.run(MINUTE_MS);
-  assert.notDeepEqual(
-    log.with('a job has reached a tick that is in the future according to the local clock'),
-    [],
-  );
+  assert.notDeepEqual(log.with("a job's recorded progress is ahead of the local clock"), []);
   await cluster.client.del('j/@raftkv/job/active/cursor');
   await clock.run(MINUTE_MS);
   assert.deepEqual(done, [1, 2]);

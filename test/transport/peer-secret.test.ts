@@ -104,7 +104,7 @@ test('a member learns that the replica at the address of its peer is not a membe
   t.after(() => server.close());
   assert.deepEqual(await call(t, server.addresses[0] as string, { secret: one }), {
     isAccepted: false,
-    reason: 'the peer is not a member yet',
+    reason: 'the called replica is not a member yet',
   });
 });
 

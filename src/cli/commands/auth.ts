@@ -79,7 +79,7 @@ export const accessCommands: readonly Command[] = [
   }),
   request({
     usage: 'user delete <user name>',
-    description: 'Deletes a user. Its tokens become invalid immediately.',
+    description: "Deletes a user. The user's tokens become invalid immediately.",
     examples: ['raftkv user delete alice'],
     method: AuthService.UserDelete,
     request: ({ args: [name = ''] }) => ({ name }),
@@ -112,7 +112,7 @@ export const accessCommands: readonly Command[] = [
   }),
   request({
     usage: 'user passwd <user name>',
-    description: 'Changes the password of a user. Its existing tokens become invalid.',
+    description: "Changes the password of a user. The user's existing tokens become invalid.",
     flags: { interactive },
     examples: ['raftkv --user root user passwd alice'],
     method: AuthService.UserChangePassword,

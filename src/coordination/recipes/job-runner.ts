@@ -230,7 +230,7 @@ export class JobRunner extends Participant {
     if (step !== null) return this.#takeStep(operation, lease, state, step);
     const timers = [waitsUntil, ...this.#backoffEnds.values()].filter((at) => at > decidedAt);
     const waitMs = Math.min(publishInMs, MAX_SLEEP_MS, ...timers.map((at) => at - decidedAt));
-    // Wait until a key changes or an attempt ends.
+    // Wait until a key changes, an attempt ends, or `waitMs` has passed.
     const wake = () => woken.abort(null);
     void clock.sleep(waitMs, woken.signal).then(wake);
     const filter = { ...prefixRange(keys.active), wake: woken.signal };
@@ -323,10 +323,7 @@ export class JobRunner extends Participant {
       logger.warn(late, 'a job is behind its schedule');
     } else if (cursor.time - now >= LATE_MS) {
       const ahead = { ...fields, cursor: toDate(cursor.time) };
-      logger.warn(
-        ahead,
-        'a job has reached a tick that is in the future according to the local clock',
-      );
+      logger.warn(ahead, "a job's recorded progress is ahead of the local clock");
     } else {
       return;
     }

@@ -102,9 +102,9 @@ export class Job implements AsyncDisposable {
         throw badArgument(`job ${name} has not reached tick ${formatTime(time)} yet`);
       }
       const isKnown = ticks.has(time) || (await readFailed(operation, keys)).has(time);
-      // A time is on the schedule if it is the first tick after `time - 1`. This check wrongly
-      // rejects the ticks of a schedule that simply adds an interval to its argument. So skip the
-      // check for a tick that is already stored as pending or failed.
+      // To check that `time` is on the schedule, ask the schedule function for the first tick after
+      // `time - 1`. A function that simply adds an interval to its argument fails this check even
+      // for its real ticks. So skip the check for a tick that is stored as pending or failed.
       if (!isKnown && tickAfter(policy.schedule, time - 1) !== time) {
         throw badArgument(
           `${formatTime(time)} is not on the schedule of job ${name}: ` +

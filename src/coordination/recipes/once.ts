@@ -120,9 +120,9 @@ export async function once<R>(
     // that the work left running.
     removeListener();
     const loss: unknown = lock.lease.signal.reason;
-    // Record success even if the claim was lost. If the work blocks the event loop for too long,
-    // every client that runs it loses its lease. Ignoring such a success would make one client
-    // after another repeat the work.
+    // Record success even if the claim was lost. Work that blocks the event loop for too long makes
+    // the client's lease expire on every run. If success were recorded only with a valid claim, one
+    // client after another would repeat that work.
     const wasClaimed = await recordAsDone(context, claimed, options);
     if (loss !== undefined || !wasClaimed) throw mayRunTwice(key, 'its claim was lost', loss);
     return { ran: true, value };

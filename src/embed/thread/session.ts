@@ -117,8 +117,8 @@ export class NodeSession {
   }
 
   /**
-   * The object that represents this connection in the memory budget. A new one is created after the
-   * budget has evicted the node, and after the server has restarted its member with a new budget.
+   * The object that represents this connection in the memory budget. It is replaced if the budget
+   * has evicted it, or if the member has restarted and therefore has a new budget.
    */
   get #connection(): ChargedConnection {
     const budget = this.parts.budget();

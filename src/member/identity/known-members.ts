@@ -27,8 +27,8 @@ export class KnownMembers {
   ) {}
 
   /**
-   * The applied member list, which includes this member. While that list is empty, returns the copy
-   * that is stored outside the key space.
+   * Returns all members, including this one. They come from the applied member list or, while that
+   * list is empty, from the copy that is stored outside the key space.
    */
   list(): readonly MemberRecord[] {
     const members = this.context.members();

@@ -182,8 +182,9 @@ export class MemberIdentity implements ClusterIdentity {
       return refuse('refused a peer that knows a later incarnation of this member');
     }
     if (isSuperseded(incarnation, this.latestIncarnation(fromId))) {
-      // This member's log records a later incarnation of the peer. If the peer nevertheless has a
-      // leader, that leader must lack the record, so its log has diverged from this member's log.
+      // This member's log contains an entry for a later incarnation of the peer. If the peer
+      // nevertheless has a leader, the leader's log must lack that entry, so the two logs have
+      // diverged.
       if (peer.hasLeader) this.node.onDivergedCluster(fromId);
       return refuse('refused a member, because a later incarnation of it is known');
     }

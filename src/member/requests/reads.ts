@@ -245,8 +245,8 @@ export class Queries {
 
   /**
    * Waits until the read can be served linearizably, and then calls `onEnd`. If the call is
-   * cancelled, `onEnd` is called early, with `undefined` as its argument. Otherwise the cancelled
-   * request would stay in memory until the wait ends, which takes seconds if there is no leader.
+   * cancelled, `onEnd` is called early, with `undefined` as its argument. This keeps a cancelled
+   * request from staying in memory until the wait ends, which takes seconds if there is no leader.
    */
   #confirm(call: RequestContext, now: number, onEnd: OnConfirmed): void {
     const isRevoked = call.caller?.isRevoked;

@@ -40,9 +40,9 @@ export class DiskSpace {
   #measuredRecordBytes = 0;
   #lacksMajority = false;
   /**
-   * A member that is out of disk space shuts down, but only after enough other voters have answered
-   * that they have space. This is the clock reading (ms) at which this member began to wait for
-   * those answers. It is null if the member is not waiting, or has no leader.
+   * The clock reading (ms) at which this member began to wait for enough other voters to answer
+   * that they have space. A member that is out of disk space needs those answers before it shuts
+   * down. Null if the member is not waiting, or has no leader.
    */
   #silentSince: number | null = null;
 

@@ -327,7 +327,10 @@ async function transferFor(
   return raft.incomingTransfer;
 }
 
-/** Resolves when the applier has installed the snapshot. */
+/**
+ * Resolves when the applier has installed the snapshot. Also resolves if the transfer is abandoned
+ * or Raft stops.
+ */
 async function install(raft: Raft, transfer: IncomingTransfer): Promise<void> {
   // Only a follower installs the snapshot, because a candidate may become leader, and the log of a
   // leader must not be replaced.

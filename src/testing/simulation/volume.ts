@@ -15,7 +15,10 @@ export interface Batch {
 /** A killed process loses no completed writes. A power failure can lose unsynced writes. */
 export type CrashMode = 'kill' | 'power';
 
-/** How many of its latest synced writes a database remembers. A faulty disk can lose only those. */
+/**
+ * Each database records this many of its latest synced writes, so that the simulation can undo
+ * them. A simulated disk fault cannot lose an older write.
+ */
 const MAX_LOST_WRITES = 40;
 
 /** The content of one database on a disk. */

@@ -102,7 +102,7 @@ export class Connections {
     const reply = await addresses
       .call(this.process, urls[0]!, 2 * profile.raft.electionTimeoutMs, async ({ process }) => {
         const peer = process?.connections;
-        if (!peer || !process.member) throw new Error('the peer is not a member yet');
+        if (!peer || !process.member) throw new Error('the called replica is not a member yet');
         return { peer, ...(await peer.#answer(ours)) };
       })
       .catch((error: Error) => error);
