@@ -171,10 +171,11 @@ interface Waiter {
  * Admission control for one kind of request.
  *
  * Requests start immediately until one of them takes too long. From then on, a window limits the
- * weight in flight to what the cluster finishes within the target delay. The remaining requests
- * wait in a queue in which callers take turns. A request is refused when its turn comes too late
- * for its deadline. While requests are being refused, each new request from a caller with a long
- * backlog displaces that caller's oldest queued request.
+ * total weight of the requests in flight (a large write weighs more than a small one). The window
+ * allows only as much work as the cluster can finish within the target delay. The remaining
+ * requests wait in a queue in which callers take turns. A request is refused when its turn comes
+ * too late for its deadline. If a caller's backlog is too long, either its new request or its
+ * oldest queued request is refused, whichever has less time left.
  *
  * The window is managed as in TCP. The lane measures the latency of one request at a time, called
  * the probe. A completed request acknowledges all requests that started before it, so a request
@@ -193,10 +194,10 @@ class Lane {
   /** The estimated mean weight of the requests in the queue. */
   #meanWeight = 1;
   /**
-   * The number of requests that have overtaken the queue by using the reserve (RESERVE_FACTOR). The
-   * same number of queued requests may use the reserve too. Otherwise a client that opens a
-   * connection for each request could keep the lane above its normal limit, and the queue would
-   * never advance.
+   * How many queued requests may currently use the reserve (RESERVE_FACTOR). Each time a new
+   * request overtakes the queue by using the reserve, one queued request is allowed to use the
+   * reserve too. Without this rule, a client that opens a connection for each request could keep
+   * the lane above its normal limit, and the queue would never advance.
    */
   #overtakes = 0;
   #lastId = 0;

@@ -114,8 +114,8 @@ export function* peerSecretWarnings(port: PeerPort, names: OptionNames): Iterabl
 }
 
 /**
- * Whether all users can read the file. Access for the file's group does not count, because
- * containers often read secrets through a group.
+ * Whether users other than the file's owner and group have any access to it. The group's access
+ * does not count, because containers often read secrets through a group.
  */
 function isReadableByOthers(path: string): boolean {
   try {

@@ -154,7 +154,10 @@ export function resolveConfig(
     advertiseClientUrls: values.advertiseClientUrls ?? advertise(values.listenClientUrls),
     maxRequestBytes: Math.min(values.maxRequestBytes, MOST_REQUEST_BYTES),
     bootstrap: isReplica
-      ? new ConfigError(`with ${names.join}, a member gets its IDs only when it joins a cluster`)
+      ? new ConfigError(
+          `the member ID and the cluster ID are not known yet: with ${names.join}, ` +
+            'they are assigned when the member joins a cluster',
+        )
       : valueOrConfigError(() => resolveBootstrap(values, peerUrls, names)),
     selfManagement: isReplica ? resolveSelfManagement({ ...values, ...tls }, names) : null,
     hostWhitelist: values.hostWhitelist.length === 0 ? null : values.hostWhitelist,

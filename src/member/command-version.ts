@@ -22,8 +22,8 @@ export function requireUpToDate(used: number, understood = COMMAND_VERSION): voi
 
 /**
  * Like `requireUpToDate`, but also throws if the version is too old. This can happen with data
- * written by 0.2.0. That release records command version 1 until the member has received the data
- * of its cluster and all initial members have started.
+ * written by 0.2.0. That release records command version 1 until two conditions are met: all
+ * initial members have started, and this member has received the cluster's data.
  *
  * @throws MemberError MEMBER_OUTDATED, MEMBER_CLUSTER_OUTDATED
  */
@@ -41,7 +41,7 @@ export function requireSupported(used: number, understood?: number): void {
 
 /**
  * Whether the member last ran release 0.2.0. This function checks the version that the member has
- * published. The version of the cluster would prove nothing, because every new cluster has
+ * published. The cluster's command version would prove nothing, because every new cluster has
  * FIRST_COMMAND_VERSION until all its members have started.
  */
 export function isOutdated({ commandVersion, incarnation }: MemberRecord): boolean {

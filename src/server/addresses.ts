@@ -74,9 +74,9 @@ export async function discoverAddresses(
 
 /**
  * Returns the address at which the other replicas can reach this machine. This is normally the
- * source address of the route to those replicas. If there is no route, it is the machine's only
- * external address. IPv6 addresses count only if there is no external IPv4 address. Returns null if
- * there is no route and the machine has no external address or several.
+ * source address of the route to those replicas. If there is no route, this function returns the
+ * machine's external address, or null if the machine does not have exactly one. IPv6 addresses
+ * count only if there is no external IPv4 address.
  */
 export async function ownAddress(replicas: readonly HostPort[]): Promise<string | null> {
   const routed = await routedAddress(replicas);

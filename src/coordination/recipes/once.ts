@@ -253,9 +253,9 @@ async function renewOrGrant(operation: Operation, { id, ttlSeconds }: RecordLeas
 }
 
 /**
- * Keeps a lease ready while the work runs, so that the `done` record can be attached to it. When
- * the sharing period of that lease ends, this function switches to the current shared lease.
- * Renewing the old lease instead would make its existing records expire too late.
+ * Keeps a shared lease ready while the work runs, so that the `done` record can be attached to it.
+ * When the lease's sharing period ends, this function switches to a newer shared lease. Renewing
+ * the old one would delay the expiry of the records that are already attached to it.
  */
 async function keepRecordLease(context: Context, claimed: Claimed, keepMs: number): Promise<void> {
   const { clock } = context;
