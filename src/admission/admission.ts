@@ -58,6 +58,11 @@ const SHEDDING_MS = 1_000;
  *   request timeout.
  */
 const MAX_UNREAD_MS = 300;
+/**
+ * A connection with fewer queued requests than this is not the source of a flood, so shedding load
+ * does not displace its requests.
+ */
+const QUIET_REQUESTS = 4;
 /** How long `shedCaller` keeps reporting a refusal. */
 const REPORT_MS = 30_000;
 
@@ -261,7 +266,8 @@ class Lane {
     // If the caller's backlog is too long, refuse either this request or the caller's oldest queued
     // request, whichever has less time left. Usually the oldest request is refused, which lets the
     // caller's new requests succeed as soon as the overload ends.
-    const oldestId = backlog > this.#maxBacklog(leftMs, now) ? this.#queue.oldest(owner.path) : 0;
+    const oldestId =
+      backlog > this.#maxBacklog(owner, leftMs, now) ? this.#queue.oldest(owner.path) : 0;
     if (deadline < (this.#waiters.get(oldestId)?.deadline ?? -Infinity)) {
       return fail(this.#refuse(owner, now));
     }
@@ -338,8 +344,9 @@ class Lane {
   }
 
   /** The maximum weight that may be queued ahead of a new request. */
-  #maxBacklog(leftMs: number, now: number): number {
+  #maxBacklog(owner: Owner, leftMs: number, now: number): number {
     if (!this.#isShedding(now)) return MAX_BACKLOG;
+    if ((this.#queue.find(owner.path)?.amount ?? 0) < QUIET_REQUESTS) return MAX_BACKLOG;
     const weightPerMs = Math.min(this.#window, this.capacity) / (this.#averageMs + 1);
     return Math.min(MAX_BACKLOG, (weightPerMs * Math.max(0, leftMs - this.#neededMs)) / 2);
   }

@@ -90,6 +90,8 @@ export class TurnScheduler implements Slice {
    * each turn has to schedule a callback that detects its end.
    */
   #spentMs = 0;
+  /** Whether a port has accepted a connection in this iteration of the event loop. */
+  #hasAccepted = false;
 
   constructor(readonly clock: Clock) {}
 
@@ -137,6 +139,16 @@ export class TurnScheduler implements Slice {
     this.#lanes[workClass].queue.push(owner.path, { owner, task });
   }
 
+  /**
+   * Called when a port has accepted a connection. Node.js accepts only one connection per port in
+   * each iteration of the event loop. If each iteration ran a full turn, new connections would pile
+   * up in the kernel, including those of health checks. So while connections keep arriving, the
+   * scheduler postpones the next turn by up to TURN_MS.
+   */
+  onAccepted(): void {
+    this.#hasAccepted = this.#turnEnd !== null;
+  }
+
   /** Runs a generator as a task. Resolves to its result, or rejects with its error. */
   finish<T>(workClass: WorkClass, owner: Owner, steps: Iterator<void, T>): Promise<T> {
     return new Promise((resolve, reject) => {
@@ -162,6 +174,9 @@ export class TurnScheduler implements Slice {
   }
 
   readonly #nextTurn = (): void => {
+    const isPostponed = this.#hasAccepted && this.clock.now() < (this.#turnEnd ?? 0) + TURN_MS;
+    this.#hasAccepted = false;
+    if (isPostponed) return this.clock.defer(this.#nextTurn);
     this.#turnEnd = null;
     this.#spentMs = 0;
     const waiting = this.#inOrder.filter(({ queue }) => queue.amount > 0);

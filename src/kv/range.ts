@@ -48,6 +48,8 @@ export interface SteppedRange {
   step(maxKeys: number, slice?: Slice): KvResult | null;
   /** The bytes read so far, which is an upper bound on the size of the partial result. */
   readonly readBytes?: number;
+  /** Whether it is known in advance that the read needs several steps of `maxKeys` keys. */
+  isLong?(maxKeys: number): boolean;
   /** Cancels the read. Does nothing if the read has already ended. */
   close(): void;
 }
@@ -64,6 +66,8 @@ export class PinnedRead implements SteppedRange {
     private readonly mvcc: Mvcc,
     private readonly budget: StepBudget,
     private readonly steps: Steps<Buffer>,
+    /** A lower bound on the number of keys that the read visits. */
+    private readonly minKeys = 0,
   ) {
     this.#revision = mvcc.revision;
     this.#pinned = mvcc.compactRevision;
@@ -72,6 +76,10 @@ export class PinnedRead implements SteppedRange {
 
   get readBytes(): number {
     return this.budget.spentBytes;
+  }
+
+  isLong(maxKeys: number): boolean {
+    return this.minKeys > READS_PER_KEY * maxKeys;
   }
 
   step(maxKeys: number, slice?: Slice): KvResult | null {
@@ -116,11 +124,8 @@ export function openRange(mvcc: Mvcc, request: RangeRequest): SteppedRange {
     return new CompleteRead({ revision: mvcc.revision, body: readOne(mvcc, request, at) });
   }
   const budget = new StepBudget(0);
-  return new PinnedRead(
-    mvcc,
-    budget,
-    readRange(mvcc, request, at, new ReplyLimit(MAX_REPLY_BYTES), budget),
-  );
+  const read = new RangeRead(mvcc, request, at, new ReplyLimit(MAX_REPLY_BYTES), budget);
+  return new PinnedRead(mvcc, budget, read.run(), read.minKeys);
 }
 
 /** The revision at which a range is read. @throws KvError KV_COMPACTED, KV_FUTURE_REVISION */
@@ -210,6 +215,10 @@ class RangeRead {
     if (rangeEnd !== '' && at === mvcc.visibleRevision) {
       this.#indexCount = mvcc.index.count(key, exclusiveEnd(key, rangeEnd));
     }
+  }
+
+  get minKeys(): number {
+    return Math.min(this.#indexCount ?? 0, keysToCollect(this.request));
   }
 
   *run(): Steps<Buffer> {

@@ -393,7 +393,9 @@ export class KeySpace {
   async #load(): Promise<KvStateMachine> {
     this.#store = await KvStoreOnDisk.open(this.disk, this.#database, { create: false });
     const restored = await completeRestore(this.#store, this.logger);
-    const onDamage = (error: Error) => this.#report(error);
+    // A read that is still open when the database is replaced fails, but not because of the disk.
+    const store = this.#store;
+    const onDamage = (error: Error) => this.#report(store === this.#store ? error : unavailable());
     const kv = await KvStateMachine.open(this.#store, { ...this.kvOptions, onDamage });
     if (restored) {
       const { liveKeys: keys, auth } = kv;

@@ -2,6 +2,7 @@ import type { Socket } from 'node:net';
 import { createServer, type Server, type TLSSocket } from 'node:tls';
 import type { ConnectionBudget } from '../admission/connection-budget.js';
 import { FairQueue } from '../admission/fair-queue.js';
+import type { TurnScheduler } from '../admission/turn-scheduler.js';
 import { asError } from '../lib/errors.js';
 import { groupBy } from '../lib/group-by.js';
 import { LimitedLog, type Logger } from '../lib/logger.js';
@@ -41,6 +42,7 @@ export async function openListeners(
   urls: readonly string[],
   onPlain: (socket: Socket) => void,
   acceptor: TlsAcceptor | null,
+  scheduler: TurnScheduler,
   limit?: ConnectionBudget,
 ): Promise<OpenListeners> {
   const listeners: Listener[] = [];
@@ -60,6 +62,7 @@ export async function openListeners(
       const accept = (socket: Socket, usesTls: boolean) =>
         usesTls ? acceptor?.accept(socket) : onPlain(socket);
       const onConnection = (socket: Socket): void => {
+        scheduler.onAccepted();
         if (isShared) peek(socket, 1, ([first]) => accept(socket, first === HANDSHAKE_RECORD));
         else accept(socket, isSecure);
       };

@@ -166,7 +166,13 @@ export async function openPeerPort(
         logger,
       })
     : null;
-  const listeners = await openListeners(options.listenUrls, onConnection, acceptor, connections);
+  const listeners = await openListeners(
+    options.listenUrls,
+    onConnection,
+    acceptor,
+    budget.scheduler,
+    connections,
+  );
   return {
     addresses: listeners.addresses,
     // Do not wait for open calls to finish. The peers treat a stopped member like a crashed one, so

@@ -245,6 +245,21 @@ test('a user who opens a connection for each request does not starve a queued us
   assert.ok(started.includes('queued'), started.join());
 });
 
+test('a flood from many connections does not make a quiet client displace its own requests', async () => {
+  const { sim, member, offer, send, assertAllOk } = await start(300);
+  const flood = offer(put, 1000, 4);
+  await sim.pass(3000);
+  assert.ok(member.admission.shedCaller);
+  const others = Array.from({ length: 1500 }, (_, connection) => {
+    const owner = new Owner('', '10.0.0.1', 10 + connection);
+    return [send(put, owner), send(put, owner)];
+  });
+  const budget = { ...MEMBER_BUDGET, owner: QUIET };
+  const quiet = [1, 2, 3].map(() => put(member, { budget }).then(() => 'ok'));
+  await assertAllOk(Promise.all(quiet));
+  await sim.finish('the flood', Promise.all([flood, ...others.flat()]));
+});
+
 test('users share a lane by the weight of their requests', async () => {
   const { enter, endOldest, started } = await occupy('writes');
   enter(BUSY, 2 * MAX_WEIGHT);

@@ -26,6 +26,7 @@ function start() {
     scheduler,
     deferred,
     done,
+    work,
     /** Adds a task that takes `ms`. */
     add: (workClass: WorkClass, name: string, ms = 1, owner = MEMBER) =>
       scheduler.run(workClass, owner, () => {
@@ -66,6 +67,20 @@ test('all classes share one deadline, and run in their order', () => {
   const next = turn();
   assert.ok(next.length <= TURN_MS + 1, next.join());
   assert.deepEqual([...new Set(next)], ['consensus', 'apply', 'watches', 'gets', 'reads', 'input']);
+});
+
+test('accepting connections postpones a turn, but only for the length of a turn', () => {
+  const { scheduler, flood, turn, work } = start();
+  flood('flood', MEMBER);
+  const turns = Array.from({ length: 2 * TURN_MS }, () => {
+    work('accept', 1);
+    scheduler.onAccepted();
+    return turn().length;
+  });
+  assert.deepEqual(
+    turns.filter((tasks) => tasks > 0),
+    [TURN_MS, TURN_MS],
+  );
 });
 
 test('a class that overruns the turn does not starve a later one', () => {

@@ -115,6 +115,17 @@ test('a read that is cancelled during the installation of a snapshot is not exec
   assert.deepEqual(revisions, [3]);
 });
 
+test('a list that a snapshot interrupts fails as unavailable, and not as a disk error', async (t) => {
+  const leader = await leaderWithKeys(t);
+  const { member } = await (await memberHome(t, CLUSTER)).start(peers(), LONG_ELECTION_TIMEOUT);
+  await put(leader, 'large', Buffer.alloc(10_000));
+  await install(leader, member);
+  const list = Member.inspect(member).applier.kv.openRange(rangeOf({ key: 'a', rangeEnd: 'z' }));
+  await put(leader, 'later');
+  await install(leader, member);
+  assert.throws(() => list.step(1000), { code: 'MEMBER_DATA_UNAVAILABLE' });
+});
+
 test('does not forward a write again that an installed snapshot contains', async (t) => {
   const leader = await leaderWithKeys(t);
   const forwarded: string[] = [];

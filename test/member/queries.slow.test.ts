@@ -118,6 +118,19 @@ test('limits the number of concurrent long reads, and answers all of them', asyn
   assert.equal(new Set(answers).size, 1);
 });
 
+test('reads no values for a long list until admission control lets the list start', async (t) => {
+  const { member } = await startLeader(t);
+  const keys = 3 * STEP_KEYS;
+  const success = Array.from({ length: keys }, (_, i) => putOperation(`k${i}`));
+  await write(member, CommandKind.txn, TxnRequest.encode({ success }));
+  const reads = t.mock.method(Mvcc.prototype, 'read');
+  const answers: (number | string)[] = [];
+  const lists = 2 * MAX_LONG_READS;
+  for (let count = 0; count < lists; count++) ask(member, new Caller(), answers);
+  await until('all are answered', () => answers.length === lists);
+  assert.equal(reads.mock.callCount(), lists * keys);
+});
+
 test('thousands of waiting lists that end at once do not exhaust the stack', async (t) => {
   const { member } = await startLeader(t);
   const success = Array.from({ length: 10 * STEP_KEYS }, (_, i) => putOperation(`k${i}`));

@@ -70,7 +70,7 @@ export async function listenForHttp(options: HttpListenerOptions): Promise<OpenL
     ? new TlsAcceptor({ ...tls, chooseProtocol: choose('http/1.1'), onSecure: accept, logger })
     : null;
   return withDrain(
-    await openListeners(listenUrls, accept, acceptor, connections),
+    await openListeners(listenUrls, accept, acceptor, budget.scheduler, connections),
     () => http.drain(),
     logger,
   );
@@ -130,7 +130,13 @@ export async function listenForClients(options: ClientListenerOptions): Promise<
       HTTP2_START.length,
       (start) => void accept(socket, start.equals(HTTP2_START), null),
     );
-  const listeners = await openListeners(listenUrls, onPlain, acceptor, connections);
+  const listeners = await openListeners(
+    listenUrls,
+    onPlain,
+    acceptor,
+    budget.scheduler,
+    connections,
+  );
   const drain = () => {
     options.onDrain?.();
     return Promise.all([server.drain(SERVER_STOPPED), http.drain()]);

@@ -316,8 +316,10 @@ export class Queries {
     if (!budget.hasRoom(0)) return budget.whenRoom(() => this.#begin(call, workClass, done, open));
     this.applier.read((kv) => {
       const read = opened(open, kv, done);
-      const result = read && stepped(read, done);
-      if (!read || result === undefined) return;
+      if (!read) return;
+      // Skip the step for a long read, because the work would be lost if the read then had to wait.
+      const result = read.isLong?.(STEP_KEYS) ? null : stepped(read, done);
+      if (result === undefined) return;
       if (result && budget.hasRoom(result.body.length)) return done(null, result);
       if (!result && budget.hasRoom(Infinity)) {
         // Continue only if admission control admits the read at once. The read must not wait for

@@ -3,8 +3,10 @@ import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
+import { MEMBER } from '../../../src/admission/callers.js';
 import { ConnectionBudget } from '../../../src/admission/connection-budget.js';
 import { MemoryBudget } from '../../../src/admission/memory-budget.js';
+import { TurnScheduler } from '../../../src/admission/turn-scheduler.js';
 import { listenForHttp } from '../../../src/api/http/listen.js';
 import { ListenError } from '../../../src/net/urls.js';
 import { WatchService } from '../../../src/rpc/generated/etcdserverpb.js';
@@ -322,4 +324,23 @@ test('serves the same member on several addresses', async () => {
   for (const url of server.addresses) {
     await call(dial(url.slice('http://'.length)), PUT, { key: a });
   }
+});
+
+test('a busy member accepts waiting connections without running a turn for each of them', async () => {
+  const scheduler = new TurnScheduler({
+    now: () => 0,
+    defer: (task) => void setImmediate(task),
+    sleep: () => assert.fail('it never sleeps'),
+  });
+  const connections = new ConnectionBudget(100);
+  const { hostAndPort } = await serve({ connections, budget: new MemoryBudget({ scheduler }) });
+  const opened = Array.from({ length: 50 }, () => open(hostAndPort));
+  let turns = 0;
+  scheduler.defer('reads', MEMBER, () => {
+    if (connections.open > 0) turns++;
+    return connections.open < opened.length;
+  });
+  await Promise.all(opened);
+  await until('all are accepted', () => connections.open === opened.length);
+  assert.ok(turns < opened.length / 2, `${turns} turns`);
 });
