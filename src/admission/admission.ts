@@ -199,12 +199,12 @@ class Lane {
   /** The estimated mean weight of the requests in the queue. */
   #meanWeight = 1;
   /**
-   * How many queued requests may currently use the reserve (RESERVE_FACTOR). Each time a new
-   * request overtakes the queue by using the reserve, one queued request is allowed to use the
-   * reserve too. Without this rule, a client that opens a connection for each request could keep
-   * the lane above its normal limit, and the queue would never advance.
+   * The weight of the queued requests that may currently use the reserve (RESERVE_FACTOR). Each new
+   * request that overtakes the queue adds its own weight to this credit. Without this rule, a
+   * client that opens a connection for each request could keep the lane above its normal limit, and
+   * the queue would never advance.
    */
-  #overtakes = 0;
+  #queueCredit = 0;
   #lastId = 0;
   #isDrainScheduled = false;
   /**
@@ -239,7 +239,7 @@ class Lane {
       this.#window = Math.max(MIN_WINDOW, this.#inFlight);
     }
     if (!this.#canStart(owner)) return null;
-    if (this.#overtakes < this.#waiters.size) this.#overtakes++;
+    this.#queueCredit = this.#waiters.size > 0 ? this.#queueCredit + weight : 0;
     return this.#begin(owner, weight, now);
   }
 
@@ -399,7 +399,7 @@ class Lane {
 
   readonly #drain: Task = () => {
     const { clock, scheduler } = this.admission.options;
-    while (this.#hasRoom(this.#overtakes > 0 ? RESERVE_FACTOR : 1)) {
+    while (this.#hasRoom(this.#queueCredit > 0 ? RESERVE_FACTOR : 1)) {
       if (!this.#startNext(clock.now())) break;
       if (scheduler.isOver) return true;
     }
@@ -425,7 +425,7 @@ class Lane {
       } else if (deadline - now < this.#neededMs && this.#waiters.size > 0) {
         fail(this.#refuse(budget.owner, now));
       } else {
-        if (this.#overtakes > 0) this.#overtakes--;
+        if (this.#queueCredit > 0) this.#queueCredit -= weight;
         this.#queue.charge(weight, MAX_WEIGHT);
         start(this.#begin(budget.owner, weight, now));
       }

@@ -92,6 +92,8 @@ export class TurnScheduler implements Slice {
   #spentMs = 0;
   /** Whether a port has accepted a connection in this iteration of the event loop. */
   #hasAccepted = false;
+  /** The clock reading (ms) until which the next turn may be postponed. Null if it is not. */
+  #postponedUntil: number | null = null;
 
   constructor(readonly clock: Clock) {}
 
@@ -143,7 +145,7 @@ export class TurnScheduler implements Slice {
    * Called when a port has accepted a connection. Node.js accepts only one connection per port in
    * each iteration of the event loop. If each iteration ran a full turn, new connections would pile
    * up in the kernel, including those of health checks. So while connections keep arriving, the
-   * scheduler postpones the next turn by up to TURN_MS.
+   * scheduler postpones the next turn, for at most as long as the previous turn took.
    */
   onAccepted(): void {
     this.#hasAccepted = this.#turnEnd !== null;
@@ -174,9 +176,14 @@ export class TurnScheduler implements Slice {
   }
 
   readonly #nextTurn = (): void => {
-    const isPostponed = this.#hasAccepted && this.clock.now() < (this.#turnEnd ?? 0) + TURN_MS;
-    this.#hasAccepted = false;
-    if (isPostponed) return this.clock.defer(this.#nextTurn);
+    if (this.#hasAccepted) {
+      this.#hasAccepted = false;
+      const now = this.clock.now();
+      const unusedMs = Math.max(0, (this.#turnEnd as number) - now);
+      this.#postponedUntil ??= now + TURN_MS - unusedMs;
+      if (now < this.#postponedUntil) return this.clock.defer(this.#nextTurn);
+    }
+    this.#postponedUntil = null;
     this.#turnEnd = null;
     this.#spentMs = 0;
     const waiting = this.#inOrder.filter(({ queue }) => queue.amount > 0);

@@ -18,6 +18,13 @@ export interface Listener {
   destroy(): Promise<void>;
 }
 
+interface ListenOptions {
+  readonly limit?: { take(socket: Socket): boolean; release(socket: Socket): void } | undefined;
+  readonly scheduler?: { onAccepted(): void };
+  /** Cancels the wait for DNS. `listen` then rejects with the signal's reason. */
+  readonly signal?: AbortSignal | undefined;
+}
+
 /** Idle time after which TCP keepalive checks the connection. */
 const KEEPALIVE_MS = 300_000;
 /**
@@ -42,15 +49,13 @@ const REASONS: Readonly<Record<string, string>> = {
  * Listens on `http://host:port`; `https` makes no difference here. The host may be an IP address, a
  * name, or `[::1]`. `unix://path` and `unixs://path` create a Unix socket. If the path already has
  * a socket that no process uses, that socket is replaced.
- * @param signal cancels the wait for DNS. The promise then rejects with the signal's reason
  * @throws ListenError if the URL is invalid, or the address is in use or does not belong to this
  *   machine.
  */
 export async function listen(
   url: string,
   onConnection: (socket: Socket) => void,
-  limit?: { take(socket: Socket): boolean; release(socket: Socket): void },
-  signal?: AbortSignal,
+  { limit, scheduler, signal }: ListenOptions = {},
 ): Promise<Listener> {
   const endpoint = parseEndpoint(url);
   if (endpoint === null) {
@@ -60,6 +65,7 @@ export async function listen(
   const sockets = new Set<Socket>();
   const options = { noDelay: true, keepAlive: true, keepAliveInitialDelay: KEEPALIVE_MS };
   const server = createServer(options, (socket) => {
+    scheduler?.onAccepted();
     if (isDisconnected(socket) || limit?.take(socket) === false) {
       socket.destroy();
       return;
@@ -117,7 +123,7 @@ export function isDisconnected({ remoteAddress, localAddress }: Socket): boolean
  * @throws ListenError
  */
 export async function assertCanListen(url: string, signal?: AbortSignal): Promise<number> {
-  const listener = await listen(url, (socket) => socket.destroy(), undefined, signal);
+  const listener = await listen(url, (socket) => socket.destroy(), { signal });
   listener.stop();
   await listener.destroy();
   return listener.port;

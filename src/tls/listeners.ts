@@ -62,11 +62,10 @@ export async function openListeners(
       const accept = (socket: Socket, usesTls: boolean) =>
         usesTls ? acceptor?.accept(socket) : onPlain(socket);
       const onConnection = (socket: Socket): void => {
-        scheduler.onAccepted();
         if (isShared) peek(socket, 1, ([first]) => accept(socket, first === HANDSHAKE_RECORD));
         else accept(socket, isSecure);
       };
-      const listener = await listen(same[0] as string, onConnection, limit);
+      const listener = await listen(same[0] as string, onConnection, { limit, scheduler });
       listeners.push(listener);
       const withPort = (url: string) => url.replace(/^(http.*):\d+\/?$/i, `$1:${listener.port}`);
       addresses.push(...same.map(withPort));

@@ -245,6 +245,16 @@ test('a user who opens a connection for each request does not starve a queued us
   assert.ok(started.includes('queued'), started.join());
 });
 
+test('small requests that overtake the queue do not let large ones fill the reserve', async () => {
+  const { enter, endOldest, started } = await occupy('writes');
+  enter(BUSY);
+  for (let count = 0; count < 30; count++) enter(new Owner('large', '10.0.0.1', 1), 1000);
+  for (let count = 0; count < 10; count++) enter(new Owner('small', '10.0.0.2', count));
+  await endOldest();
+  enter(new Owner('quiet', '10.0.0.3', 1));
+  assert.equal(started.at(-1), 'quiet');
+});
+
 test('a flood from many connections does not make a quiet client displace its own requests', async () => {
   const { sim, member, offer, send, assertAllOk } = await start(300);
   const flood = offer(put, 1000, 4);

@@ -72,7 +72,7 @@ test('all classes share one deadline, and run in their order', () => {
 test('accepting connections postpones a turn, but only for the length of a turn', () => {
   const { scheduler, flood, turn, work } = start();
   flood('flood', MEMBER);
-  const turns = Array.from({ length: 2 * TURN_MS }, () => {
+  const turns = Array.from({ length: 2 * (TURN_MS + 1) }, () => {
     work('accept', 1);
     scheduler.onAccepted();
     return turn().length;

@@ -6,7 +6,7 @@ import { test } from 'node:test';
 import { MEMBER } from '../../../src/admission/callers.js';
 import { ConnectionBudget } from '../../../src/admission/connection-budget.js';
 import { MemoryBudget } from '../../../src/admission/memory-budget.js';
-import { TurnScheduler } from '../../../src/admission/turn-scheduler.js';
+import { TURN_MS, TurnScheduler } from '../../../src/admission/turn-scheduler.js';
 import { listenForHttp } from '../../../src/api/http/listen.js';
 import { ListenError } from '../../../src/net/urls.js';
 import { WatchService } from '../../../src/rpc/generated/etcdserverpb.js';
@@ -326,21 +326,25 @@ test('serves the same member on several addresses', async () => {
   }
 });
 
-test('a busy member accepts waiting connections without running a turn for each of them', async () => {
+test('a busy member accepts waiting connections without running a turn for each of them', async (t) => {
+  let now = 0;
   const scheduler = new TurnScheduler({
-    now: () => 0,
+    now: () => now,
     defer: (task) => void setImmediate(task),
     sleep: () => assert.fail('it never sleeps'),
   });
   const connections = new ConnectionBudget(100);
   const { hostAndPort } = await serve({ connections, budget: new MemoryBudget({ scheduler }) });
   const opened = Array.from({ length: 50 }, () => open(hostAndPort));
-  let turns = 0;
+  const seenByTurns = new Set<number>();
+  let isBusy = true;
+  t.after(() => (isBusy = false));
   scheduler.defer('reads', MEMBER, () => {
-    if (connections.open > 0) turns++;
-    return connections.open < opened.length;
+    now += TURN_MS;
+    seenByTurns.add(connections.open);
+    return isBusy;
   });
   await Promise.all(opened);
   await until('all are accepted', () => connections.open === opened.length);
-  assert.ok(turns < opened.length / 2, `${turns} turns`);
+  assert.ok(seenByTurns.size < opened.length / 2, [...seenByTurns].join());
 });
