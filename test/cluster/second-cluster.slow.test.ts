@@ -104,7 +104,7 @@ scenario(
     const [second, gone] = (await replicas.create(2)) as Three;
     replicas.start(second, ['--voters=1']);
     await second.ready();
-    const found = `r2 found a problem with --join (no answer from ${gone.peerUrl}), so automatic restore would fail`;
+    const found = `because r2 found a problem with --join: no answer from ${gone.peerUrl}`;
     await until('status says so', async () =>
       (await command('status', [first])).stdout.includes(found),
     );

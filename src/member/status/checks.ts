@@ -247,7 +247,7 @@ function* discovery({ members, reports }: Cluster): Generator<Finding> {
     const risk = 'automatic restore would fail after a loss of all data';
     yield finding(
       'DISCOVERY_GAP',
-      `${listNames(group)} found a problem with --join (${gap}), so ${risk}`,
+      `${risk}, because ${listNames(group)} found a problem with --join: ${gap}`,
       group,
     );
   }
