@@ -119,6 +119,7 @@ export class JoiningMember {
     let known: readonly string[] = [];
     let deadline = Infinity;
     let timeoutMs = DESCRIBE_TIMEOUT_MS;
+    let previousGaps: readonly string[] = [];
     for (let retries = 0; ; retries++) {
       const askedAt = clock.now();
       const found = await survey(discovery, this.#id, [...formerPeerUrls, ...known], timeoutMs);
@@ -126,18 +127,25 @@ export class JoiningMember {
       if (hasAnswers(found) && (await network.hasNewAddress())) throw new AddressChangedError();
       // Keep asking each replica for as long as it answers, even if discovery no longer shows it.
       known = found.answers.map(({ url }) => url);
-      // If the survey timed out and found no cluster, double the timeout. A bootstrap needs an
-      // answer from every replica, so one replica that is always slower than the timeout would
-      // prevent the bootstrap.
-      const needsTime = clock.now() - askedAt >= timeoutMs && !found.answers.some(hasCluster);
-      timeoutMs = needsTime
-        ? Math.min(2 * timeoutMs, MAX_DESCRIBE_TIMEOUT_MS)
-        : DESCRIBE_TIMEOUT_MS;
+      // A bootstrap needs an answer from every replica, so a replica that is always slower than the
+      // timeout would prevent it. Double the timeout if the same address fails twice in a row. A
+      // single timeout is more likely a lost message, for which waiting longer does not help.
+      const hasTimedOut = clock.now() - askedAt >= timeoutMs;
+      if (found.answers.some(hasCluster)) {
+        timeoutMs = DESCRIBE_TIMEOUT_MS;
+      } else if (hasTimedOut && found.gaps.some((gap) => previousGaps.includes(gap))) {
+        timeoutMs = Math.min(2 * timeoutMs, MAX_DESCRIBE_TIMEOUT_MS);
+      }
       await this.#learn(found);
       const outcome = await this.#act(found);
       if (!('reason' in outcome)) return outcome;
       const { reason, isProposing = false, isLimited } = outcome;
-      this.#isProposing = isProposing;
+      // A bootstrap also needs all replicas to agree at the same time, which would rarely happen in
+      // a large cluster if each lost message withdrew an agreement. So this replica withdraws its
+      // agreement only after two incomplete surveys in a row.
+      const isFirstIncomplete = found.gaps.length > 0 && previousGaps.length === 0;
+      if (!isFirstIncomplete) this.#isProposing = isProposing;
+      previousGaps = found.gaps;
       deadline = isLimited ? Math.min(deadline, clock.now() + JOIN_TIMEOUT_MS) : Infinity;
       if (clock.now() >= deadline) throw new MemberError('MEMBER_CANNOT_JOIN', reason);
       await onWait(reason);

@@ -5,7 +5,7 @@ import { buildOffer, NOTHING } from '../../src/backup/restore/listing.js';
 import type { Restorer } from '../../src/backup/restore/offers.js';
 import { silentLogger } from '../../src/lib/logger.js';
 import type { NewIdentity } from '../../src/lifecycle/decision.js';
-import { JoiningMember } from '../../src/lifecycle/joining-member.js';
+import { JoiningMember, SURVEY_BACKOFF } from '../../src/lifecycle/joining-member.js';
 import { NO_ANSWER, survey } from '../../src/lifecycle/survey.js';
 import type { Replica } from '../../src/rpc/generated/raftkv.join.js';
 import { ClusterDescription } from '../../src/rpc/generated/raftkv.raft.js';
@@ -31,6 +31,8 @@ class Replicas {
   readonly silent = new Set<string>();
   /** A replica that has its identity is silent from then on, as if it had crashed. */
   crashesAtStart = '';
+  /** Returns how long the next answer takes. Infinity means that it is lost. */
+  delayMs = () => 0;
   readonly #random = new SeededRandom(1n);
 
   start(urls: string, view: string, allowsBootstrap = true): void {
@@ -61,7 +63,12 @@ class Replicas {
         network: {
           discovery: () => ({
             discover: async () => [...(this.views.get(url) as string)],
-            describe: async (other) => this.#describe(other),
+            describe: async (other, timeoutMs = 0) => {
+              const delayMs = this.delayMs();
+              if (delayMs > 0) await this.clock.sleep(Math.min(delayMs, timeoutMs));
+              if (delayMs > timeoutMs) throw new Error('timed out');
+              return this.#describe(other);
+            },
           }),
           describePeer: () => assert.fail('only members call their peers'),
           admit: () => Promise.reject(new Error('admission is refused')),
@@ -125,6 +132,38 @@ test('replicas wait for a discovered address, no matter how long it does not res
   replicas.start('d', 'abcd');
   await replicas.clock.run(2_000);
   assert.equal(replicas.started, 'abc');
+});
+
+const FIFTEEN = 'abcdefghijklmno';
+
+test('15 replicas bootstrap although most answers take longer than the first timeout', async () => {
+  const replicas = new Replicas();
+  const random = new SeededRandom(1n);
+  replicas.delayMs = () => random.real(1_500, 3_500);
+  replicas.start(FIFTEEN, FIFTEEN);
+  await replicas.clock.run(30_000);
+  assert.equal(replicas.started, 'abc');
+});
+
+test('15 replicas bootstrap although some answers are lost', async () => {
+  const replicas = new Replicas();
+  const random = new SeededRandom(1n);
+  replicas.delayMs = () => (random.chance(0.03) ? Infinity : 0);
+  replicas.start(FIFTEEN, FIFTEEN);
+  await replicas.clock.run(60_000);
+  assert.equal(replicas.started, 'abc');
+});
+
+test('a replica withdraws its agreement when an address fails in two surveys', async () => {
+  const replicas = new Replicas();
+  replicas.start('a', 'ab');
+  replicas.start('bc', 'abc');
+  await replicas.clock.run(2_000);
+  const proposal = () => replicas.joiningMembers.get('b')?.describe().proposal;
+  assert.deepEqual(proposal(), ['a', 'b', 'c']);
+  replicas.views.set('b', 'abcd');
+  await replicas.clock.run(2 * SURVEY_BACKOFF.maxMs);
+  assert.deepEqual(proposal(), []);
 });
 
 test('a replica prefers the address of a member to one that forwards to it', async () => {
