@@ -98,21 +98,28 @@ test('a read that is cancelled during the installation of a snapshot is not exec
   const leader = await leaderWithKeys(t);
   const { member } = await (await memberHome(t, CLUSTER)).start(peers(), LONG_ELECTION_TIMEOUT);
   const revisions: unknown[] = [];
-  const get = (budget: CallBudget) =>
-    member.range(rangeOf({ key: 'b', serializable: true }), { budget }, (error, result) =>
-      revisions.push(error ?? result?.revision),
-    );
-  const loading = t.mock.method(KeySpace.prototype, 'loadSnapshot', function (this: KeySpace) {
-    const abandoned = { ...MEMBER_BUDGET };
-    get(abandoned);
-    get(MEMBER_BUDGET);
-    abandoned.isCancelled = true;
-    loading.mock.restore();
-    return this.loadSnapshot();
-  });
+  const request = rangeOf({ key: 'b', serializable: true });
+  const getAndStream = (budget: CallBudget) => {
+    member.range(request, { budget }, (error, result) => revisions.push(error ?? result?.revision));
+    void member.rangePart(request, { budget }).then(({ revision }) => revisions.push(revision));
+  };
+  const loading = t.mock.method(
+    KeySpace.prototype,
+    'loadSnapshot',
+    async function (this: KeySpace) {
+      const abandoned = { ...MEMBER_BUDGET };
+      getAndStream(abandoned);
+      getAndStream(MEMBER_BUDGET);
+      await settle();
+      abandoned.isCancelled = true;
+      loading.mock.restore();
+      return this.loadSnapshot();
+    },
+  );
   await install(leader, member);
-  await until('a read is answered', () => revisions.length > 0);
-  assert.deepEqual(revisions, [3]);
+  await until('the other reads are answered', () => revisions.length >= 2);
+  await settle();
+  assert.deepEqual(revisions, [3, 3]);
 });
 
 test('a list that a snapshot interrupts fails as unavailable, and not as a disk error', async (t) => {

@@ -170,7 +170,9 @@ export class Queries {
 
   /** Reads the first part of a range. Each part gets its own turn of the event loop. */
   rangePart(request: RangeRequest, call: RequestContext, done: Done<RangePart>): void {
-    const read = (kv: KvStateMachine): void => {
+    const { budget = MEMBER_BUDGET } = call;
+    const read = (kv: KvStateMachine | undefined): void => {
+      if (!kv || budget.isCancelled) return;
       const open = (): RangePart => {
         kv.permissionsFor(call.caller ?? null)?.checkRead(request);
         return kv.rangePart(request);
@@ -178,7 +180,8 @@ export class Queries {
       const part = opened(open, kv, done);
       if (part) done(null, part);
     };
-    const begin = (): void => this.#run(call, done, () => this.applier.read(read));
+    const begin = (): void =>
+      this.#run(call, done, () => this.applier.read(budget.untilCancelled(read)));
     const { clock } = this.context;
     if (request.serializable) {
       clock.defer(begin);
