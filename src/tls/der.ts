@@ -30,6 +30,7 @@ export function readDer(bytes: Buffer): DerValue[] {
     const tag = bytes.readUInt8(at);
     let length = bytes.readUInt8(at + 1);
     at += 2;
+    if (length === 0x80) throw new RangeError('a DER value has an indefinite length');
     if (length > 0x80) {
       const lengthBytes = length - 0x80;
       if (lengthBytes > 4) throw new RangeError('a DER length has more than four bytes');
