@@ -6,8 +6,11 @@ import { type Mistake, runMistakesSeed } from './run-mistakes.js';
 import { mutateDiscovery, type WorldOptions } from './world.js';
 
 const SEEDS = 30;
-/** In these, a clone called members of production at URLs from its log or its member list. */
-const PAST_FAILURES = [1789, 2256];
+/**
+ * In the first two, a clone called members of production at URLs from its log or its member list.
+ * In the third, a rolled-back majority serves for a moment, and is then outvoted.
+ */
+const PAST_FAILURES = [1789, 2256, 341145437];
 
 test(`${SEEDS} seeds with operators' mistakes lose and hide nothing`, async (t) => {
   for (const seed of [...Array(SEEDS).keys(), ...PAST_FAILURES]) {
