@@ -9,11 +9,11 @@ import { MemoryLink } from '../src/testing/memory-link.js';
 
 /** The channel of an embedded node to these services, over a pipe in memory. */
 export function memoryChannel(
-  tables: readonly ServiceTable[],
+  table: ServiceTable,
   clock: Clock,
   maxRequestBytes = 1024,
 ): { channel: Channel; link: MemoryLink } {
   const link = new MemoryLink(clock);
-  link.connect(new LocalServices(tables, maxRequestBytes, silentLogger), new TurnScheduler(clock));
+  link.connect(new LocalServices(table, maxRequestBytes, silentLogger), new TurnScheduler(clock));
   return { channel: new LinkChannel(link, { endpoint: 'here', clock }), link };
 }

@@ -5,11 +5,9 @@ import {
   type Credentials,
   type ServerStream,
   type ServiceTable,
-  type StreamHandler,
   type StreamListener,
   TOO_MANY_REQUESTS,
   type UnaryContext,
-  type UnaryHandler,
   type UnaryReply,
 } from '../rpc/handlers.js';
 import { ReceiveLimit } from '../rpc/receive-limit.js';
@@ -24,21 +22,13 @@ import { HAS_LEADER } from './interceptors/interceptors.js';
  */
 export class LocalServices {
   readonly limit: ReceiveLimit;
-  readonly #unary: ReadonlyMap<string, UnaryHandler>;
-  readonly #earlyAdmission: NonNullable<ServiceTable['earlyAdmission']>;
-  readonly #streams: ReadonlyMap<string, StreamHandler>;
 
   constructor(
-    tables: readonly ServiceTable[],
+    private readonly table: ServiceTable,
     maxRequestBytes: number,
     readonly logger: Logger,
   ) {
     this.limit = new ReceiveLimit(maxRequestBytes);
-    this.#unary = new Map(tables.flatMap(({ unary }) => [...unary]));
-    this.#earlyAdmission = new Map(
-      tables.flatMap(({ earlyAdmission = [] }) => [...earlyAdmission]),
-    );
-    this.#streams = new Map(tables.flatMap(({ streams }) => [...streams]));
   }
 
   /**
@@ -47,17 +37,17 @@ export class LocalServices {
    */
   unary(path: string, request: Buffer, call: LocalCall, reply: UnaryReply): void {
     const refusal = this.limit.refusalOf(request);
-    const admission = call.unreadMs > 0 ? this.#earlyAdmission.get(path) : undefined;
+    const admission = call.unreadMs > 0 ? this.table.earlyAdmission?.get(path) : undefined;
     if (refusal) return reply(refusal);
     if (admission?.refusesUnread(call.budget.owner, call.remainingMs, call.unreadMs)) {
       return reply(TOO_MANY_REQUESTS);
     }
-    findHandler(this.#unary, path)(request, call, reply);
+    findHandler(this.table.unary, path)(request, call, reply);
   }
 
   /** @throws StatusError if the method does not exist. Errors from the handler also propagate. */
   stream(path: string, stream: ServerStream, call: LocalCall): StreamListener {
-    return findHandler(this.#streams, path)(stream, call);
+    return findHandler(this.table.streams, path)(stream, call);
   }
 }
 

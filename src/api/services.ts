@@ -3,7 +3,7 @@ import type { Logger } from '../lib/logger.js';
 import { type Random, SystemRandom } from '../lib/random.js';
 import type { MemberApi } from '../member/api.js';
 import { defaultMemberOptions } from '../member/options.js';
-import type { ServiceTable } from '../rpc/handlers.js';
+import { mergeTables, type ServiceTable } from '../rpc/handlers.js';
 import { ReceiveLimit } from '../rpc/receive-limit.js';
 import { type LoginCounts, Passwords } from './auth/passwords.js';
 import { SimpleTokens, type TokenScheme } from './auth/simple-tokens.js';
@@ -31,7 +31,7 @@ import {
 
 /** The gRPC services that a member offers to clients. */
 export interface ClientServices {
-  readonly tables: readonly ServiceTable[];
+  readonly table: ServiceTable;
   readonly health: ServingState;
   readonly clientRequests: ClientRequests;
   readonly logins: LoginCounts;
@@ -97,15 +97,15 @@ export function clientServices(
     clock,
     random,
   };
-  const keySpace = [
+  const keySpace = mergeTables(
     kvService(member, encoder, logger, maxTxnOps),
     leaseService(member, encoder, logger),
     watchService(member, encoder, logger, watchOptions),
-  ];
+  );
   const local = new LocalServices(keySpace, maxRequestBytes, logger);
   const passwords = new Passwords(member, logger, passwordCost);
-  const services = [
-    ...keySpace,
+  const services = mergeTables(
+    keySpace,
     ...recipeServices({ member, services: local, clock, logger }, encoder),
     clusterService(member, encoder, logger, unixSeconds),
     maintenanceService(member, encoder, logger),
@@ -113,7 +113,8 @@ export function clientServices(
     repairService(member, logger, passwords),
     restoreService(member, logger, unixSeconds),
     authService(member, encoder, logger, passwords, tokens),
-  ];
+    health.table,
+  );
   const audit = auditOptions ? new Audit(auditOptions, clock, member.auth) : null;
   const interceptors = new Interceptors({
     member,
@@ -124,7 +125,7 @@ export function clientServices(
     clock,
     logger,
   });
-  const tables = [...services, health.table].map((table) => interceptors.wrap(table));
+  const table = interceptors.wrap(services);
   const { clientRequests } = interceptors;
-  return { tables, health, clientRequests, logins: passwords.counts, audit };
+  return { table, health, clientRequests, logins: passwords.counts, audit };
 }

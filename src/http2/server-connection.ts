@@ -316,7 +316,7 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
    */
   authenticateEarly(call: UnaryContext): void {
     if (this.memory.isAuthenticated) return;
-    this.#cancelEarlyCheck ??= this.server.authenticate?.(call);
+    this.#cancelEarlyCheck ??= this.server.table.authenticate?.(call);
   }
 
   onAuthenticated(user: string): void {
@@ -538,15 +538,15 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
     if (Number.isNaN(head.timeoutMs)) {
       return this.#refuse(streamId, isLast, this.#headers.trailersOnly(BAD_TIMEOUT));
     }
-    const { unary, streams, unknownMethod, earlyAdmission } = this.server;
+    const { unary, streams, unknownMethod, table } = this.server;
     const single = unary.get(head.path);
     const { memory, unreadMs } = this;
     this.isFlooding =
       streamId - this.#idBeforeBacklog > 2 * FLOOD_CALLS && this.#unreadBytes > FLOOD_BYTES;
     const isShed =
       unreadMs > 0 &&
-      earlyAdmission
-        .get(head.path)
+      table.earlyAdmission
+        ?.get(head.path)
         ?.refusesUnread(memory.owner, head.timeoutMs - unreadMs, unreadMs, this.isFlooding);
     if (single && isShed) {
       this.#lastShedId = streamId;

@@ -7,7 +7,7 @@ import type { OutputPool } from './output.js';
 
 export interface GrpcServerOptions {
   /** The services that clients can call. */
-  readonly tables: readonly ServiceTable[];
+  readonly table: ServiceTable;
   /** Converts an error that a handler throws into the status that the client sees. */
   readonly toStatus: (error: Error) => CallStatus;
   /** The maximum size of a request that is written to the Raft log (`--max-request-bytes`). */
@@ -41,15 +41,13 @@ export interface MeteredHandler<Handler> {
 
 /** What all connections of a server share. */
 export interface ServerContext extends Required<
-  Omit<GrpcServerOptions, 'tables' | 'maxRequestBytes' | 'meters'>
+  Omit<GrpcServerOptions, 'maxRequestBytes' | 'meters'>
 > {
   /** The handlers, by path. */
   readonly unary: ReadonlyMap<string, MeteredHandler<UnaryHandler>>;
   readonly streams: ReadonlyMap<string, MeteredHandler<StreamHandler>>;
   /** Returns the status for a call to a path that has no handler. */
   readonly unknownMethod: (path: string) => CallStatus;
-  readonly authenticate: ServiceTable['authenticate'];
-  readonly earlyAdmission: NonNullable<ServiceTable['earlyAdmission']>;
   readonly limit: ReceiveLimit;
   readonly outputs: OutputPool;
 }

@@ -37,21 +37,14 @@ export class GrpcServer {
   #stopStatus: CallStatus | null = null;
   #onDrained: () => void = () => undefined;
 
-  constructor({
-    tables,
-    maxRequestBytes,
-    meters = new CallMeters(),
-    ...options
-  }: GrpcServerOptions) {
+  constructor({ maxRequestBytes, meters = new CallMeters(), ...options }: GrpcServerOptions) {
     const unary = new Map<string, MeteredHandler<UnaryHandler>>();
     const streams = new Map<string, MeteredHandler<StreamHandler>>();
-    for (const table of tables) {
-      for (const [path, handler] of table.unary) {
-        unary.set(path, { handler, meter: meters.of(path, false) });
-      }
-      for (const [path, handler] of table.streams) {
-        streams.set(path, { handler, meter: meters.of(path, true) });
-      }
+    for (const [path, handler] of options.table.unary) {
+      unary.set(path, { handler, meter: meters.of(path, false) });
+    }
+    for (const [path, handler] of options.table.streams) {
+      streams.set(path, { handler, meter: meters.of(path, true) });
     }
     this.#context = {
       windowBytes: WINDOW_BYTES,
@@ -68,8 +61,6 @@ export class GrpcServer {
       unary,
       streams,
       unknownMethod: unknownMethodStatuses([...unary.keys(), ...streams.keys()]),
-      authenticate: tables.find((table) => table.authenticate)?.authenticate,
-      earlyAdmission: new Map(tables.flatMap(({ earlyAdmission = [] }) => [...earlyAdmission])),
       limit: new ReceiveLimit(maxRequestBytes),
       outputs: new OutputPool(),
     };

@@ -212,7 +212,7 @@ export interface StreamListener {
 
 export type StreamHandler = (stream: ServerStream, context: CallContext) => StreamListener;
 
-/** The handlers of a gRPC service, keyed by full method path, such as `/etcdserverpb.KV/Put`. */
+/** The handlers of gRPC services, keyed by full method path, such as `/etcdserverpb.KV/Put`. */
 export interface ServiceTable {
   readonly unary: ReadonlyMap<string, UnaryHandler>;
   readonly streams: ReadonlyMap<string, StreamHandler>;
@@ -226,4 +226,12 @@ export interface ServiceTable {
    * has been read.
    */
   readonly earlyAdmission?: ReadonlyMap<string, Pick<Admission, 'refusesUnread'>>;
+}
+
+/** Combines the handlers of several services into one table. */
+export function mergeTables(...tables: readonly ServiceTable[]): ServiceTable {
+  return {
+    unary: new Map(tables.flatMap(({ unary }) => [...unary])),
+    streams: new Map(tables.flatMap(({ streams }) => [...streams])),
+  };
 }

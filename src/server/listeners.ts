@@ -20,7 +20,7 @@ import { API, type Setup } from './keys.js';
 /** The components that the listeners need in order to serve requests. */
 export interface ListenerParts extends Omit<MetricsSources, 'calls' | 'connections' | 'health'> {
   readonly member: Member;
-  readonly tables: readonly ServiceTable[];
+  readonly table: ServiceTable;
   readonly budget: MemoryBudget;
   /** gRPC requests wait until this promise resolves. HTTP requests do not wait. */
   readonly serving: Promise<void>;
@@ -39,7 +39,7 @@ export async function openClientListeners(
 ) {
   const { config, clientTls } = setup;
   const { listenClientHttpUrls, shutdownGraceMs } = config;
-  const { member, tables, budget, serving } = parts;
+  const { member, table, budget, serving } = parts;
   const logger = setup.logger.child(API);
   const calls = new CallMeters(config.metrics === 'extensive');
   const limits = connectionLimits();
@@ -75,7 +75,7 @@ export async function openClientListeners(
   });
   resources.add(() => metricsServer.close(0));
 
-  const grpc = { tables, maxRequestBytes: config.maxRequestBytes, meters: calls, logger, serving };
+  const grpc = { table, maxRequestBytes: config.maxRequestBytes, meters: calls, logger, serving };
   const gateway = new Gateway(grpc);
   const console = config.console === 'off' ? null : consolePages(config.console);
   // The console needs the JSON API, so it is served only if the gateway is enabled.

@@ -30,7 +30,7 @@ const MIN_LARGEST_REQUESTS = 16;
 export interface Served {
   readonly member: Member;
   /** The gRPC services of the client API. Code in this process can call them directly. */
-  readonly tables: readonly ServiceTable[];
+  readonly table: ServiceTable;
   readonly budget: MemoryBudget;
   /**
    * `clientUrls` and `httpUrls` list the URLs that the member listens on, with the ports that were

@@ -71,7 +71,7 @@ export async function serveClients(startup: Startup, running: Running) {
       logger.error({ err: asError(error) }, 'failed to disconnect clients'),
     );
   });
-  return { tables: services.tables, ready, ...listeners };
+  return { table: services.table, ready, ...listeners };
 }
 
 /**

@@ -29,7 +29,7 @@ export interface ServerHooks {
   /**
    * Called when the process has replaced its member with a new one. This happens after a repair,
    * after the machine's address has changed, or after the replica has rejoined its cluster. The
-   * fields `member`, `tables` and `ready` of Server then refer to the new member.
+   * fields `member`, `table` and `ready` of Server then refer to the new member.
    */
   readonly onRejoined?: () => void;
 }

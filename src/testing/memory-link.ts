@@ -33,8 +33,8 @@ export class MemoryLink implements Link {
   /** Connects to all services of `member`. */
   connectTo(member: Member, options: ClientServiceOptions, clock?: Clock): void {
     const { maxRequestBytes } = member.options;
-    const { tables } = clientServices(member, silentLogger, { ...options, maxRequestBytes });
-    this.connect(new LocalServices(tables, maxRequestBytes, silentLogger), member.scheduler, clock);
+    const { table } = clientServices(member, silentLogger, { ...options, maxRequestBytes });
+    this.connect(new LocalServices(table, maxRequestBytes, silentLogger), member.scheduler, clock);
   }
 
   /** Ends all open calls immediately, as if the member's process had exited. */

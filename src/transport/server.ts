@@ -117,7 +117,7 @@ export async function openPeerPort(
   const onStream = transport ? streamHandler(transport, options, logRejection) : refuseStream;
   const streams = new Map([[RaftService.Stream.path, onStream]]);
   const server = new GrpcServer({
-    tables: [{ unary, streams }],
+    table: { unary, streams },
     toStatus: ({ message }) => ({ code: Status.INTERNAL, message }),
     maxRequestBytes: MAX_MESSAGE_BYTES,
     windowBytes: WINDOW_BYTES,

@@ -25,20 +25,20 @@ const PUT = Put.request.encode({ key: 'k' });
 
 async function start(t: TestContext) {
   const { member, clock } = await startLeader(t);
-  return { member, clock, tables: clientServices(member, logger, { clock }).tables };
+  return { member, clock, table: clientServices(member, logger, { clock }).table };
 }
 
 test('a member with a backlog of input refuses requests that it would answer late, but releases locks', async (t) => {
-  const { tables } = await start(t);
+  const { table } = await start(t);
   const time = stopTime(t);
-  const range = tables.findLast(({ unary }) => unary.has(Range.path))!.unary.get(Range.path)!;
+  const range = table.unary.get(Range.path)!;
   const slowRange: UnaryHandler = (...call) => {
     time.jump(5);
     range(...call);
   };
-  const slow = { unary: new Map([[Range.path, slowRange]]), streams: new Map() };
+  const unary = new Map(table.unary).set(Range.path, slowRange);
   const [near, far] = duplexPair();
-  grpcServer({ tables: [...tables, slow] }).accept(near);
+  grpcServer({ table: { ...table, unary } }).accept(near);
   t.after(() => near.destroy());
   const client = new RawClient(far);
   client.send(opening, largeWindow);
@@ -66,16 +66,16 @@ test('a member with a backlog of input refuses requests that it would answer lat
 const putOf = (key: string) => ({ request: { case: 'requestPut', value: { key } } }) as const;
 
 test('calls from the gateway, embedded nodes and the Lock service are queued, and skipped once they are late', async (t) => {
-  const { member, clock, tables } = await start(t);
+  const { member, clock, table } = await start(t);
   const gateway = new Gateway({
-    tables,
+    table,
     maxRequestBytes: MAX_REQUEST_BYTES,
     meters: new CallMeters(),
     logger,
   });
   const http = httpRoutes({ member, logger, version: '1.2.3', gateway });
-  const { hostAndPort } = await serve({ tables, http });
-  const { channel } = memoryChannel(tables, clock);
+  const { hostAndPort } = await serve({ table, http });
+  const { channel } = memoryChannel(table, clock);
   t.after(() => channel.close());
   await member.leases.grant(3600, 1n);
   const { revision } = member;
@@ -105,9 +105,9 @@ test('calls from the gateway, embedded nodes and the Lock service are queued, an
 });
 
 test('the time that a call of an embedded node waits for the member counts toward its deadline', async (t) => {
-  const { tables } = await start(t);
+  const { table } = await start(t);
   const time = stopTime(t);
-  const { channel } = memoryChannel(tables, new SystemClock());
+  const { channel } = memoryChannel(table, new SystemClock());
   t.after(() => channel.close());
   const send = () => channel.unary({ path: Put.path, timeoutMs: 2000 }, PUT);
   await send();

@@ -27,7 +27,7 @@ const reset = (stream: number): Buffer => frame(RST_STREAM, 0, stream, uint32(8)
 /** Sends the frames of each call to a member without a leader, and cancels the call. */
 async function cancelCalls(t: TestContext, count: number, framesOf: (stream: number) => Buffer[]) {
   const { member, clock } = await (await memberHome(t, [1n, 2n, 3n])).start();
-  const { dial } = await serveTest({ tables: clientServices(member, silentLogger).tables });
+  const { dial } = await serveTest({ table: clientServices(member, silentLogger).table });
   const client = await dial();
   const before = heapBytes();
   client.send(opening);
@@ -65,7 +65,7 @@ test('the handler of a cancelled read ends, so that the call is logged and trace
   const read: UnaryHandler = (request, call) =>
     member.range(KVService.Range.request.decode(request), call, (error) => failures.push(error));
   const { dial } = await serveTest({
-    tables: [{ unary: new Map([['/t/Read', read]]), streams: new Map() }],
+    table: { unary: new Map([['/t/Read', read]]), streams: new Map() },
   });
   (await dial()).send(
     opening,

@@ -42,10 +42,10 @@ export function atEnd(cleanup: () => unknown): void {
 export async function serve(options: Partial<ClientListenerOptions> = {}) {
   const member = new FakeMember();
   const logger = options.logger ?? silentLogger;
-  const { tables, health } = clientServices(member, logger);
+  const { table, health } = clientServices(member, logger);
   const server = await listenForClients({
     listenUrls: ['http://127.0.0.1:0'],
-    tables,
+    table,
     http: httpRoutes({ member, logger, version: '1.2.3' }),
     logger,
     maxRequestBytes: MAX_REQUEST_BYTES,

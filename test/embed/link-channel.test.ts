@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { ChannelError } from '../../src/client/channel.js';
 import type { ServerStream } from '../../src/rpc/handlers.js';
+import { mergeTables } from '../../src/rpc/handlers.js';
 import { Status } from '../../src/rpc/status.js';
 import { ECHO, STREAM, testTable, WAIT } from '../http2/served.js';
 import { ManualClock, settle } from '../manual-clock.js';
@@ -18,7 +19,7 @@ async function open() {
   const { table, seen } = testTable();
   const faulty = { unary: new Map([['/t/Throw', () => assert.fail('a bug')]]), streams: new Map() };
   const [clock, abort] = [new ManualClock(), new AbortController()];
-  const { channel, link } = memoryChannel([table, faulty], clock);
+  const { channel, link } = memoryChannel(mergeTables(table, faulty), clock);
   const options = { timeoutMs: 1000, signal: abort.signal, requireLeader: true };
   const heard: (string | number)[] = [];
   const listener = {

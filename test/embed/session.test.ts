@@ -44,7 +44,7 @@ async function socketPair() {
 async function connected(unary: UnaryHandler, stream: StreamHandler, budget = new MemoryBudget()) {
   const { nodeSocket, memberSocket } = await socketPair();
   const table = { unary: new Map([['/a', unary]]), streams: new Map([['/a', stream]]) };
-  const services = new LocalServices([table], MIB, silentLogger);
+  const services = new LocalServices(table, MIB, silentLogger);
   const session = new NodeSession(memberSocket, {
     clock,
     services: () => services,

@@ -210,7 +210,7 @@ export class FramesTarget {
 
   #start() {
     const server = grpcServer({
-      tables: [{ unary, streams: new Map([['/t/Stream', echoStream]]) }],
+      table: { unary, streams: new Map([['/t/Stream', echoStream]]) },
       maxRequestBytes: 100_000,
       logger: recordingLogger(this.#lines),
       maxConcurrentStreams: 50,

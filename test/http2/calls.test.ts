@@ -476,7 +476,7 @@ test('an exception in a handler ends only its own call', async () => {
       ['/t/Later', () => ({ onMessage: throws, onEnd: throws, onCancel: throws })],
     ]),
   };
-  const { dial: dialOwn } = await serveTest({ tables: [table] });
+  const { dial: dialOwn } = await serveTest({ table });
   const client = await dialOwn();
   client.send(
     opening,

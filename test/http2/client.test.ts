@@ -51,7 +51,7 @@ function clientOf(
 /** A client of a server of this project. */
 function served() {
   const { table, seen } = testTable();
-  const server = grpcServer({ tables: [table], maxRequestBytes: 32 << 20 });
+  const server = grpcServer({ table, maxRequestBytes: 32 << 20 });
   const client = clientOf(async () => {
     const [near, far] = duplexPair();
     server.accept(far);

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { SERVER_STOPPED } from '../../src/api/errors.js';
 import { ErrorCode } from '../../src/http2/frames.js';
+import { mergeTables } from '../../src/rpc/handlers.js';
 import { stopTime } from '../manual-clock.js';
 import { until } from '../until.js';
 import {
@@ -36,7 +37,7 @@ test('a draining connection refuses new calls, completes open ones and closes', 
   ]);
   const { table } = testTable();
   const { dial, server } = await serveTest({
-    tables: [table, { unary: held, streams: new Map() }],
+    table: mergeTables(table, { unary: held, streams: new Map() }),
   });
   const client = await dial();
   client.send(opening, callOf(1, HELD), openCall(3, STREAM), callOf(5, WAIT), openCall(7, HELD));
@@ -75,7 +76,7 @@ test('draining closes a connection without open calls immediately, and a new one
   await server.close(60_000);
   for (const client of clients) assert.equal(await client.goAway(), ErrorCode.NO_ERROR);
 
-  const drained = grpcServer({ tables: [] });
+  const drained = grpcServer({ table: mergeTables() });
   await drained.drain(SERVER_STOPPED);
   const [near, far] = duplexPair();
   drained.accept(near);
@@ -120,7 +121,7 @@ test('pings idle clients and disconnects one that does not answer', async (t) =>
 
 test('works over any duplex stream, and does not reuse memory that the stream still holds', async () => {
   const { table } = testTable();
-  const server = grpcServer({ tables: [table] });
+  const server = grpcServer({ table });
   const [near, far] = duplexPair();
   server.accept(near);
   const client = new RawClient(far);

@@ -25,7 +25,7 @@ const large = Buffer.alloc(LARGE_BYTES, 'l');
 const replyLarge: UnaryHandler = (_request, _context, reply) => reply(null, large);
 const { dial, seen } = await serveTest();
 const { dial: dialLarge } = await serveTest({
-  tables: [{ unary: new Map([[LARGE, replyLarge]]), streams: new Map() }],
+  table: { unary: new Map([[LARGE, replyLarge]]), streams: new Map() },
 });
 
 const received = (client: RawClient, stream: number) =>

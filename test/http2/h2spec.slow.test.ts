@@ -100,7 +100,7 @@ class GrpcCalls extends Transform {
 
 /** Starts a server, and the proxy in front of it. Returns the port of the proxy. */
 async function servedPort(): Promise<number> {
-  const { server } = await serve({ tables: [table], maxConcurrentStreams: 100 });
+  const { server } = await serve({ table, maxConcurrentStreams: 100 });
   const { port } = new URL(server.addresses[0] as string);
   const proxy = createServer((client) => {
     const upstream = connect(Number(port), '127.0.0.1');

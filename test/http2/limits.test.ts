@@ -11,11 +11,12 @@ import { ErrorCode } from '../../src/http2/frames.js';
 import { HeaderBlocks } from '../../src/http2/header-blocks.js';
 import { RequestHead } from '../../src/http2/request-headers.js';
 import { KVService, WatchService } from '../../src/rpc/generated/etcdserverpb.js';
-import type {
-  ServiceTable,
-  StreamHandler,
-  UnaryHandler,
-  UnaryReply,
+import {
+  mergeTables,
+  type ServiceTable,
+  type StreamHandler,
+  type UnaryHandler,
+  type UnaryReply,
 } from '../../src/rpc/handlers.js';
 import { collectGarbage, heapBytes } from '../api/heap.js';
 import { intercepting } from '../api/interceptors/support.js';
@@ -129,7 +130,7 @@ test('a client with credentials may send large requests before the first one is 
     unary: new Map([[path, () => undefined]]),
     streams: new Map(),
   });
-  const { dial } = await serveTest({ budget, tables: [table] });
+  const { dial } = await serveTest({ budget, table });
   const start = Buffer.concat([Buffer.from([0]), uint32(1_000_000), Buffer.alloc(10_000)]);
   for (const [token, evictions] of [
     ['root', 0],
@@ -199,7 +200,7 @@ test('a client with too many unread replies is evicted, but not one with a singl
     ['/t/Large', (_request, _call, reply) => reply(null, large)],
     ['/t/Small', (_request, _call, reply) => reply(null, large.subarray(0, 10_000))],
   ]);
-  const { dial } = await serveTest({ budget, tables: [{ unary, streams: new Map() }] });
+  const { dial } = await serveTest({ budget, table: { unary, streams: new Map() } });
   const patient = await dial();
   patient.send(notReading, callOf(1, '/t/Large'), callOf(3, '/t/Small'));
   await until('the replies wait', () => budget.bytes > large.length + 10_000);
@@ -219,9 +220,9 @@ test('a busy member frees the replies of an evicted client before it cancels the
   const budget = new MemoryBudget({ limitBytes: MIB });
   const pending: UnaryReply[] = [];
   const wait: UnaryHandler = (_request, _call, reply) => void pending.push(reply);
-  const tables = [{ unary: new Map([[WAIT, wait]]), streams: new Map() }];
+  const waiting = { unary: new Map([[WAIT, wait]]), streams: new Map() };
   const [near] = duplexPair();
-  grpcServer({ tables, budget }).accept(near);
+  grpcServer({ table: waiting, budget }).accept(near);
   near.push(Buffer.concat([notReading, repeat(4, (place) => callOf(2 * place + 1, WAIT))]));
   await until('the calls have arrived', () => pending.length === 4);
   // The scheduler has no time for the task that cancels the calls.
@@ -246,12 +247,12 @@ const read: UnaryHandler = (request, { budget }, reply) => {
     budget.hasRoom(size) ? reply(null, Buffer.alloc(size)) : budget.whenRoom(run);
   run();
 };
-const reads = [{ unary: new Map([['/t/Read', read]]), streams: new Map() }];
+const reads = { unary: new Map([['/t/Read', read]]), streams: new Map() };
 
 test('reads of a client wait until it has read earlier replies, and so does their memory', async (t) => {
   stopTime(t);
   const budget = new MemoryBudget({ limitBytes: 16 * MIB });
-  const { dial } = await serveTest({ budget, tables: reads });
+  const { dial } = await serveTest({ budget, table: reads });
   const client = await dial();
   const streams = Array.from({ length: 40 }, (_, place) => 2 * place + 1);
   client.send(
@@ -272,7 +273,7 @@ test('reads do not wait for streams that the client does not read', async () => 
   const { table, seen } = testTable();
   const { dial } = await serveTest({
     budget: new MemoryBudget({ limitBytes: 16 * MIB }),
-    tables: [table, ...reads],
+    table: mergeTables(table, reads),
   });
   const client = await dial();
   client.send(opening, largeWindow, ...[1, 3, 5, 7].map((stream) => openCall(stream, STREAM)));
@@ -286,7 +287,7 @@ test('drops a client that reads nothing for three seconds while large reads of o
   const clock = stopTime(t);
   const { dial } = await serveTest({
     budget: new MemoryBudget({ limitBytes: 4 * MIB }),
-    tables: reads,
+    table: reads,
   });
   const [stuck, honest] = [await dial(), await dial()];
   stuck.send(notReading, callOf(1, '/t/Read', String(2 * MIB)), callOf(3, '/no/Such'));
@@ -325,7 +326,7 @@ test('a stream waits for room for a large message, and not for a small one', asy
   const { table, seen } = testTable();
   const { dial } = await serveTest({
     budget: new MemoryBudget({ limitBytes: 4 * MIB }),
-    tables: [table, ...reads],
+    table: mergeTables(table, reads),
   });
   const [slow, watcher] = [await dial(), await dial()];
   slow.send(notReading, callOf(1, '/t/Read', String(2 * MIB)), callOf(3, '/no/Such'));
@@ -392,7 +393,7 @@ test('a small request does not keep the whole input buffer in memory', async () 
     kept.push(request.buffer.byteLength);
     reply(null, request);
   };
-  const server = grpcServer({ tables: [{ unary: new Map([[ECHO, keep]]), streams: new Map() }] });
+  const server = grpcServer({ table: { unary: new Map([[ECHO, keep]]), streams: new Map() } });
   const [near, far] = duplexPair();
   server.accept(near);
   const client = new RawClient(far);
@@ -420,7 +421,7 @@ test('slow calls of many connections do not make a turn long, and a new client d
     [WAIT, slow],
     [ECHO, before],
   ]);
-  const server = grpcServer({ tables: [{ unary, streams: new Map() }] });
+  const server = grpcServer({ table: { unary, streams: new Map() } });
   const dial = (): RawClient => {
     const [near, far] = duplexPair();
     server.accept(near);
@@ -446,7 +447,7 @@ test('slow calls of many connections do not make a turn long, and a new client d
 
 /** Opens a call for each id on one connection. */
 async function openCalls(ids: readonly number[], table: ServiceTable, seen: Seen) {
-  const server = grpcServer({ tables: [table] });
+  const server = grpcServer({ table });
   const [near, far] = duplexPair();
   server.accept(near);
   new RawClient(far).send(opening, Buffer.concat(ids.map((id) => openCall(id, STREAM))));
@@ -476,7 +477,7 @@ test('the calls of a closed connection are ended over several turns, and so are 
         clock.jump(1);
       });
     };
-    const server = grpcServer({ tables: [{ unary: new Map([[WAIT, wait]]), streams: new Map() }] });
+    const server = grpcServer({ table: { unary: new Map([[WAIT, wait]]), streams: new Map() } });
     const [near, far] = duplexPair();
     server.accept(near);
     const callWithDeadline = (id: number): Buffer =>
@@ -510,7 +511,7 @@ test('the messages of one frame take turns, and later frames wait for them', asy
     onEnd: () => received.push('end'),
     onCancel() {},
   });
-  const server = grpcServer({ tables: [{ unary: new Map(), streams: new Map([[STREAM, slow]]) }] });
+  const server = grpcServer({ table: { unary: new Map(), streams: new Map([[STREAM, slow]]) } });
   const [near, far] = duplexPair();
   server.accept(near);
   const texts = Array.from({ length: 300 }, (_, place) => String(place));
@@ -550,7 +551,7 @@ test('a user with many connections does not evict a user who holds more on a sin
     onCancel: () => cancelled.add(call.caller?.user),
   });
   const table = interceptors.wrap({ unary: new Map(), streams: new Map([[path, watch]]) });
-  const { dial } = await serveTest({ budget, tables: [table] });
+  const { dial } = await serveTest({ budget, table });
   const hold = async (token: string, messages: number): Promise<void> => {
     const goal = charges + messages;
     const more = frame(
@@ -638,9 +639,9 @@ test('input that waits to be read is charged and limited, and is released when t
     pending.push(call);
   };
   const budget = new MemoryBudget({ limitBytes: 32 * MIB });
-  const tables = [{ unary: new Map([[WAIT, slow]]), streams: new Map() }];
+  const waiting = { unary: new Map([[WAIT, slow]]), streams: new Map() };
   const [near] = duplexPair();
-  grpcServer({ tables, budget }).accept(near);
+  grpcServer({ table: waiting, budget }).accept(near);
   near.push(opening);
   await turn();
   const chunks = Array.from({ length: 100 }, (_, place) => {

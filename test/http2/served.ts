@@ -3,12 +3,13 @@ import type { ClientListenerOptions } from '../../src/api/http/listen.js';
 import { GrpcServer } from '../../src/http2/server.js';
 import type { GrpcServerOptions } from '../../src/http2/server-options.js';
 import { silentLogger } from '../../src/lib/logger.js';
-import type {
-  CallContext,
-  ServerStream,
-  StreamHandler,
-  UnaryHandler,
-  UnaryReply,
+import {
+  type CallContext,
+  mergeTables,
+  type ServerStream,
+  type StreamHandler,
+  type UnaryHandler,
+  type UnaryReply,
 } from '../../src/rpc/handlers.js';
 import { atEnd, MAX_REQUEST_BYTES, serve } from '../api/server.js';
 import { RawClient } from './raw-client.js';
@@ -66,7 +67,7 @@ export async function connectRaw(hostAndPort: string): Promise<RawClient> {
 /** A server with these methods. */
 export async function serveTest(options: Partial<ClientListenerOptions> = {}) {
   const { table, seen } = testTable();
-  const served = await serve({ tables: [table], ...options });
+  const served = await serve({ table, ...options });
   return { ...served, seen, dial: () => connectRaw(served.hostAndPort) };
 }
 
@@ -74,7 +75,7 @@ export async function serveTest(options: Partial<ClientListenerOptions> = {}) {
 export function grpcServer(options: Partial<GrpcServerOptions>): GrpcServer {
   const { logger = silentLogger } = options;
   return new GrpcServer({
-    tables: [],
+    table: mergeTables(),
     maxRequestBytes: MAX_REQUEST_BYTES,
     logger,
     toStatus: (error) => toStatus(error, logger),

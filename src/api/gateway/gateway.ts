@@ -20,7 +20,7 @@ import { encodeJson, parseJson, PIECE_BYTES, toJson } from './json.js';
 
 export interface GatewayOptions {
   /** The services that clients can call. */
-  readonly tables: readonly ServiceTable[];
+  readonly table: ServiceTable;
   /** The size of the largest request that may be written to the Raft log. */
   readonly maxRequestBytes: number;
   readonly meters: CallMeters;
@@ -59,14 +59,10 @@ const UNREAD_MS = 60_000;
 
 /** etcd's JSON API over HTTP. It calls the same handlers as the gRPC server. */
 export class Gateway {
-  readonly #unary: ReadonlyMap<string, UnaryHandler>;
-  readonly #streams: ReadonlyMap<string, StreamHandler>;
   readonly #limit: ReceiveLimit;
   readonly #open = new Set<GatewayCall>();
 
   constructor(private readonly options: GatewayOptions) {
-    this.#unary = new Map(options.tables.flatMap(({ unary }) => [...unary]));
-    this.#streams = new Map(options.tables.flatMap(({ streams }) => [...streams]));
     this.#limit = new ReceiveLimit(options.maxRequestBytes);
   }
 
@@ -91,9 +87,9 @@ export class Gateway {
   }
 
   async #call(method: Method, request: IncomingMessage, response: ServerResponse): Promise<void> {
-    const stream = this.#streams.get(method.path);
-    const unary = this.#unary.get(method.path);
-    const { meters, logger } = this.options;
+    const { table, meters, logger } = this.options;
+    const stream = table.streams.get(method.path);
+    const unary = table.unary.get(method.path);
     const call = new GatewayCall(request, response, meters.of(method.path, !unary), (err) =>
       logger.error({ err, method: method.path }, 'failed to convert a response to JSON'),
     );
@@ -150,8 +146,7 @@ export class Gateway {
    */
   #authenticateEarly(call: GatewayCall): void {
     if (call.memory.isAuthenticated) return;
-    const table = this.options.tables.find(({ authenticate }) => authenticate);
-    const cancel = table?.authenticate?.(call);
+    const cancel = this.options.table.authenticate?.(call);
     if (cancel) call.response.once('close', cancel);
   }
 

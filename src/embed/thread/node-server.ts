@@ -12,7 +12,7 @@ import type { Logger } from '../../lib/logger.js';
 import type { MembershipChange } from '../../member/environment.js';
 import { MemberError } from '../../member/errors.js';
 import type { Member } from '../../member/member.js';
-import type { ServiceTable, UnaryHandler } from '../../rpc/handlers.js';
+import { mergeTables, type ServiceTable, type UnaryHandler } from '../../rpc/handlers.js';
 import type { Server } from '../../server/server.js';
 import { packError } from '../errors.js';
 import type { SharedNodeOptions } from '../node-options.js';
@@ -76,13 +76,13 @@ export class NodeServer {
   serve(server: Server): void {
     const { name, maxRequestBytes } = this.config;
     const { member } = server;
-    const tables = [...server.tables, this.#nodeService(server)];
+    const table = { ...server.table, ...mergeTables(server.table, this.#nodeService(server)) };
     // End the calls that are still open on the previous member, so that clients resume their
     // watches and lease renewals on the new one.
     for (const session of this.#sessions) session.cutOff(SERVER_STOPPED);
     this.#readState = stateReader(server, name, this.#clock);
     this.#budget = server.budget;
-    this.#services = new LocalServices(tables, maxRequestBytes, this.logger);
+    this.#services = new LocalServices(table, maxRequestBytes, this.logger);
     this.#publish();
     void this.#publishAfterEach(member, () => member.consensus.leadershipChange());
     void this.#publishAfterEach(member, () => this.#clock.sleep(TICK_MS));

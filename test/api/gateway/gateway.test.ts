@@ -40,12 +40,13 @@ async function open(
   }: Partial<GatewayOptions> & { budget?: MemoryBudget } = {},
 ): Promise<Open> {
   const { unary = {}, streams = {} } = handlers;
-  const tables = [
-    { unary: new Map(Object.entries(unary)), streams: new Map(Object.entries(streams)) },
-  ];
+  const table = {
+    unary: new Map(Object.entries(unary)),
+    streams: new Map(Object.entries(streams)),
+  };
   const meters = new CallMeters();
   const gateway = new Gateway({
-    tables,
+    table,
     maxRequestBytes: MAX_REQUEST_BYTES,
     meters,
     logger,
@@ -53,7 +54,7 @@ async function open(
   });
   const http = httpRoutes({ member: new FakeMember(), logger, version: '1.2.3', gateway });
   const { hostAndPort, server } = await serve({
-    tables,
+    table,
     http,
     budget,
     onDrain: () => gateway.drain(),

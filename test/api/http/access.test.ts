@@ -11,7 +11,7 @@ import { ask, MAX_REQUEST_BYTES, serve } from '../server.js';
 
 const member = new FakeMember();
 const gateway = new Gateway({
-  tables: clientServices(member, logger).tables,
+  table: clientServices(member, logger).table,
   maxRequestBytes: MAX_REQUEST_BYTES,
   meters: new CallMeters(),
   logger,

@@ -181,7 +181,7 @@ async function limitedPort() {
     unary: new Map(),
     streams: new Map([[path, hold]]),
   });
-  const { hostAndPort, dial } = await serveTest({ connections, budget, tables: [table] });
+  const { hostAndPort, dial } = await serveTest({ connections, budget, table });
   const watch = async (token: string): Promise<Socket> => {
     const client = await dial();
     client.send(opening, openCall(1, path, ['token', token]), frame(DATA, 0, 1, message('answer')));
@@ -274,7 +274,7 @@ test('close waits for open calls and refuses new connections', async () => {
   const replies: UnaryReply[] = [];
   const hold: UnaryHandler = (_request, _context, reply) => replies.push(reply);
   const table = { unary: new Map([['/test.T/U', hold]]), streams: new Map() };
-  const { hostAndPort, server, member } = await serve({ tables: [table] });
+  const { hostAndPort, server, member } = await serve({ table });
   const called = callRaw(dial(hostAndPort), '/test.T/U', a);
   let answer: (() => void) | undefined;
   member.linearizableRead = () => new Promise((resolve) => (answer = resolve));

@@ -36,7 +36,7 @@ interface Secured {
   readonly requiresClientCertificate?: boolean;
   readonly hostnames?: readonly string[];
   readonly listenUrls?: readonly string[];
-  readonly tables?: readonly ServiceTable[];
+  readonly table?: ServiceTable;
 }
 
 /** Starts a client listener with TLS and records its log. */
@@ -63,12 +63,12 @@ async function secured(
   const lines: LogLine[] = [];
   const logger = recordingLogger(lines);
   const tls = await openTls(plan, { dataDir: authority.folder, port: 'client', hosts: [] }, logger);
-  const { listenUrls = ['https://127.0.0.1:0'], tables } = options;
+  const { listenUrls = ['https://127.0.0.1:0'] } = options;
   const { server: served } = await serve({
     listenUrls,
     tls: tls.server,
     logger,
-    ...(tables ? { tables } : {}),
+    ...(options.table && { table: options.table }),
   });
   return { port: Number(new URL(served.addresses[0] as string).port), lines, served };
 }
@@ -268,7 +268,7 @@ test('serves with and without TLS on one address if both URLs are configured', a
 test("the handler gets the common name of the client's certificate, null without one", async () => {
   const { table, seen } = testTable();
   const listenUrls = ['https://127.0.0.1:0', 'http://127.0.0.1:0'];
-  const { port } = await secured({ listenUrls, tables: [table] });
+  const { port } = await secured({ listenUrls, table });
   const read = (path: string) => readFileSync(path);
   const ssl = credentials.createSsl(read(authority.ca), read(alice.key), read(alice.cert));
   for (const [creds, authority] of [
@@ -292,7 +292,7 @@ test("the handler gets the common name of the client's certificate, null without
 test('the handler gets the address of a client that has already reset its connection', async () => {
   const { table, seen } = testTable();
   const listenUrls = ['https://127.0.0.1:0', 'http://127.0.0.1:0'];
-  const { port } = await secured({ requiresClientCertificate: false, tables: [table], listenUrls });
+  const { port } = await secured({ requiresClientCertificate: false, table, listenUrls });
   for (const isSecure of [false, true, false, true]) {
     const connection = connectPlain(port, '127.0.0.1');
     await once(connection, 'connect');

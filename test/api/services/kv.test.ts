@@ -48,9 +48,7 @@ for (const [path, kind, request] of writes) {
 
 test('does not execute a request whose deadline has passed', async () => {
   member.asked.length = 0;
-  const [handler] = clientServices(member, silentLogger).tables.flatMap(
-    ({ unary }) => unary.get(PUT) ?? [],
-  );
+  const handler = clientServices(member, silentLogger).table.unary.get(PUT);
   const late = new TestCall({ remainingMs: 0 });
   assert.equal(
     await new Promise((reply) => handler!(encoded(PUT, { key: a }), late, reply)),

@@ -38,8 +38,8 @@ test('a leader that was paused does not hand over a lock before a majority confi
   await until('it leads', () => member.status().role === 'leader');
   for (const id of [1n, 2n]) await member.leases.grant(30, id);
 
-  const { tables } = clientServices(member, silentLogger, { clock });
-  const { channel } = memoryChannel(tables, clock, 1024 * 1024);
+  const { table } = clientServices(member, silentLogger, { clock });
+  const { channel } = memoryChannel(table, clock, 1024 * 1024);
   t.after(() => channel.close());
   const lock = async (lease: bigint) => {
     const request = LockService.Lock.request.encode({ name: 'lock', lease });

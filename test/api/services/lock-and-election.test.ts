@@ -28,7 +28,7 @@ const unknown = (message: string) => ({ status: Status.UNKNOWN, message });
 /** A real member with the leases 1, 2 and 3. The first one holds the lock, or leads. */
 async function start(t: TestContext) {
   const { member, clock } = await startLeader(t);
-  const connect = () => memoryChannel(clientServices(member, silentLogger).tables, clock).channel;
+  const connect = () => memoryChannel(clientServices(member, silentLogger).table, clock).channel;
   const channel = connect();
   /** Calls services that share only the keys with the others, as if they ran on another member. */
   const lockElsewhere = (lease: bigint) => {
@@ -215,7 +215,7 @@ test('ends a wait for a key when the user loses the permission to read it', asyn
   enableUsers(member.authStore);
   const parts = {
     member,
-    services: new LocalServices([], 1024, silentLogger),
+    services: new LocalServices({ unary: new Map(), streams: new Map() }, 1024, silentLogger),
     clock: new SystemClock(),
     logger: silentLogger,
   };
@@ -241,7 +241,7 @@ test('ends a wait for a key when the user loses the permission to read it', asyn
 test('a request that a recipe makes reaches its handler in the same turn, on behalf of the caller', async () => {
   const { member } = await watchedMember();
   const { table, seen } = testTable();
-  const services = new LocalServices([table], 1024, silentLogger);
+  const services = new LocalServices(table, 1024, silentLogger);
   const parts = { member, services, clock: new SystemClock(), logger: silentLogger };
   const caller = { user: 'alice', revision: 1 };
   const store = new RecipeStore(parts, new TestCall({ caller }), new AbortController().signal);

@@ -30,7 +30,7 @@ const ALL = { key: 'k', rangeEnd: 'l' };
 
 async function start(t: TestContext) {
   const { member } = await startLeader(t);
-  return { member, services: clientServices(member, silentLogger).tables };
+  return { member, services: clientServices(member, silentLogger).table };
 }
 
 const keyOf = (n: number): string => `k${String(n).padStart(5, '0')}`;
@@ -49,13 +49,11 @@ interface Streamed {
 
 /** @param onPart called after each response, while the client has not read it yet */
 function stream(
-  services: ReturnType<typeof clientServices>['tables'],
+  services: ReturnType<typeof clientServices>['table'],
   request: Parameters<typeof RangeRequest.encode>[0],
   onPart: (parts: number, listener: StreamListener) => Promise<void> | void = () => undefined,
 ): Promise<Streamed> {
-  const handler = services
-    .map(({ streams }) => streams.get(KVService.RangeStream.path))
-    .find(Boolean);
+  const handler = services.streams.get(KVService.RangeStream.path);
   assert.ok(handler);
   return new Promise((resolve) => {
     const parts: RangeResponse[] = [];
@@ -180,7 +178,7 @@ test('sends no part while the budget has no room for it', async (t) => {
   const { member, services } = await start(t);
   await fill(member);
   const { path } = KVService.RangeStream;
-  const handler = services.find(({ streams }) => streams.has(path))?.streams.get(path);
+  const handler = services.streams.get(path);
   const client = new FakeStream();
   let asked = 0;
   client.hasRoom = () => asked++ > 0;

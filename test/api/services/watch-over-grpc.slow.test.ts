@@ -18,7 +18,7 @@ const WATCH = '/etcdserverpb.Watch/Watch';
 
 async function served(t: TestContext) {
   const { member } = await startLeader(t);
-  const { hostAndPort } = await serve({ tables: clientServices(member, silentLogger).tables });
+  const { hostAndPort } = await serve({ table: clientServices(member, silentLogger).table });
   return { member, dialRaw: () => connect(`http://${hostAndPort}`).on('error', () => undefined) };
 }
 
