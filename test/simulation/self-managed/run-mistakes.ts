@@ -147,15 +147,16 @@ export async function runMistakesSeed(
     const isAskedFor = ['MEMBER_STOPPED', 'MEMBER_REPLACED'].includes(code);
     // A server opens its ports for clients when its member has published its incarnation.
     const isServing = member.consensus.isVoter && member.isPublished && ledger.hasServed(member);
-    // A member whose rollback cannot be detected may first form a majority with another rolled-back
-    // member, and later elect a member that was not rolled back. This counts as a late effect of
-    // the mistake (see the limits in docs/design/lifecycle.md).
+    // An outdated disk can serve for a moment before another leader supersedes it: a rolled-back
+    // majority, or a clone of the only voter while that voter restarts. This counts as a late
+    // effect of the mistake (see the limits in docs/design/lifecycle.md).
     const hasOtherLeader = world.replicas.some(
       ({ serving, environment }) =>
         environment === 'production' && serving !== member && serving?.isLeader,
     );
-    const isOutvoted = code === 'MEMBER_DATA_COPIED' && hasOtherLeader && made.includes('rollback');
-    if (isServing && isOutvoted) return ledger.onMistake();
+    const hasOutdatedDisk = made.includes('rollback') || made.includes('clone in production');
+    const isSuperseded = code === 'MEMBER_DATA_COPIED' && hasOutdatedDisk && hasOtherLeader;
+    if (isServing && isSuperseded) return ledger.onMistake();
     // Nothing distinguishes a clone in the same environment from its original.
     const isExcused = isAskedFor || made.includes('clone in production');
     const text = `${member.options.name} has served, and stops: ${message}`;
