@@ -69,10 +69,9 @@ export class MessageReader {
     for (let at = start; at < end;) {
       const wanted = this.#length ?? MESSAGE_PREFIX_BYTES;
       const size = Math.min(end - at, wanted - this.#received.length);
-      this.#received.append(bytes.subarray(at, at + size), wanted);
+      const complete = this.#collect(bytes, at, at + size, wanted);
+      if (!complete) break;
       at += size;
-      if (this.#received.length < wanted) break;
-      const complete = this.#received.take();
       const isPrefix = this.#length === null;
       if (isPrefix) {
         this.#flag = complete[0] as number;
@@ -85,6 +84,14 @@ export class MessageReader {
       if (at < end && slice.isOver) return at;
     }
     return end;
+  }
+
+  /** Takes in a part of a prefix or a message. Returns all `wanted` bytes once they have arrived. */
+  #collect(bytes: Buffer, start: number, end: number, wanted: number): Buffer | null {
+    // Most messages between members arrive in one piece, and need not be copied.
+    if (end - start === wanted) return viewOrCopy(bytes, start, end);
+    this.#received.append(bytes.subarray(start, end), wanted);
+    return this.#received.length < wanted ? null : this.#received.take();
   }
 }
 
