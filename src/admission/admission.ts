@@ -234,9 +234,9 @@ class Lane {
   tryEnter({ budget }: AdmittedCall, weight: number, now: number): Ticket | null {
     if (!budget) return BYPASS;
     const { owner } = budget;
-    const isProbeLate = this.#probe && now - this.#probe.startedAt > this.#targetMs;
+    const isProbeLate = this.#probe && now - this.#probe.startedAt > this.#targetMs();
     if (isProbeLate && this.#window === Infinity) {
-      this.#window = Math.max(MIN_WINDOW, this.#inFlight);
+      this.#window = Math.max(MIN_WINDOW, this.#inFlight());
     }
     if (!this.#canStart(owner)) return null;
     this.#queueCredit = this.#waiters.size > 0 ? this.#queueCredit + weight : 0;
@@ -303,7 +303,7 @@ class Lane {
     }
     // If all requests in flight were lost, the window would stay full forever. So start one more
     // request. When it succeeds, all earlier requests stop counting against the window.
-    if (Math.max(this.#inFlight, this.running.amount) < this.capacity) this.#startNext(now);
+    if (Math.max(this.#inFlight(), this.running.amount) < this.capacity) this.#startNext(now);
   }
 
   /**
@@ -318,25 +318,25 @@ class Lane {
     return Math.min(remainingMs, options.requestTimeoutMs);
   }
 
-  get #inFlight(): number {
+  #inFlight(): number {
     return this.#started - this.#acknowledged;
   }
 
-  get #targetMs(): number {
+  #targetMs(): number {
     return TARGET_DELAY_MS + (this.#baseMs ?? 0);
   }
 
   /**
    * The estimated time that a request needs to finish once it has started, plus a safety margin.
    */
-  get #neededMs(): number {
+  #neededMs(): number {
     return 1.5 * this.#averageMs;
   }
 
   #hasRoom(factor = 1): boolean {
     const { amount } = this.running;
     if (amount === 0) return true;
-    return amount < factor * this.capacity && this.#inFlight < factor * this.#window;
+    return amount < factor * this.capacity && this.#inFlight() < factor * this.#window;
   }
 
   #isShedding(now: number): boolean {
@@ -348,7 +348,7 @@ class Lane {
     if (!this.#isShedding(now)) return MAX_BACKLOG;
     if ((this.#queue.find(owner.path)?.amount ?? 0) < QUIET_REQUESTS) return MAX_BACKLOG;
     const weightPerMs = Math.min(this.#window, this.capacity) / (this.#averageMs + 1);
-    return Math.min(MAX_BACKLOG, (weightPerMs * Math.max(0, leftMs - this.#neededMs)) / 2);
+    return Math.min(MAX_BACKLOG, (weightPerMs * Math.max(0, leftMs - this.#neededMs())) / 2);
   }
 
   #refuse(owner: Owner, now: number): Error {
@@ -360,7 +360,7 @@ class Lane {
     const { running } = this;
     const position = (this.#started += weight);
     if (!this.#probe || running.amount === 0) {
-      this.#probe = { position, inFlight: this.#inFlight, startedAt: now };
+      this.#probe = { position, inFlight: this.#inFlight(), startedAt: now };
     }
     // Count the weight per owner only if the lane is busy. Finding the owner's node takes time, and
     // the count makes no difference while the lane is almost empty.
@@ -384,8 +384,8 @@ class Lane {
     // When the window is at its minimum, the latency is caused by the network or the disks rather
     // than by load.
     const isUnloaded = this.#window === MIN_WINDOW && probe.inFlight <= MIN_WINDOW;
-    this.#baseMs = Math.min(latencyMs, isUnloaded ? this.#targetMs : (this.#baseMs ?? Infinity));
-    const targetMs = this.#targetMs;
+    this.#baseMs = Math.min(latencyMs, isUnloaded ? this.#targetMs() : (this.#baseMs ?? Infinity));
+    const targetMs = this.#targetMs();
     // Cap the latency here and the factor below, so that a single pause, such as an election, has
     // only a limited effect on the average and on the window.
     this.#averageMs += (Math.min(latencyMs, 2 * targetMs) - this.#averageMs) / 4;
@@ -422,7 +422,7 @@ class Lane {
       const { budget, weight, deadline, start, fail } = waiter;
       if (budget.isCancelled || deadline <= now) {
         fail(this.admission.options.timeout);
-      } else if (deadline - now < this.#neededMs && this.#waiters.size > 0) {
+      } else if (deadline - now < this.#neededMs() && this.#waiters.size > 0) {
         fail(this.#refuse(budget.owner, now));
       } else {
         if (this.#queueCredit > 0) this.#queueCredit -= weight;

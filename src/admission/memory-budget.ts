@@ -208,7 +208,7 @@ export class MemoryBudget {
 
   /** Enforces the limits. */
   onCharged(memory: ConnectionMemory, heldBytes: number): void {
-    if (heldBytes > 0 && this.#isOverLimit) this.#enforce(memory);
+    if (heldBytes > 0 && this.#isOverLimit()) this.#enforce(memory);
     if (this.bytes > this.limitBytes) this.#startChecking();
   }
 
@@ -218,14 +218,14 @@ export class MemoryBudget {
 
   /** Schedules a task that runs the waiters for which there is now room. */
   wake(): void {
-    if (!this.#hasWaiters) return;
+    if (!this.#hasWaiters()) return;
     this.#needsSearch = true;
     if (this.#passed) return;
     this.#passed = [];
     this.scheduler.defer(this.workClass, MEMBER, this.#searchWaiters);
   }
 
-  get #hasWaiters(): boolean {
+  #hasWaiters(): boolean {
     return this.#waiters.amount > 0 || this.#passed !== null;
   }
 
@@ -253,7 +253,7 @@ export class MemoryBudget {
     return false;
   };
 
-  get #isOverLimit(): boolean {
+  #isOverLimit(): boolean {
     const { held, quarterBytes } = this;
     if (held.amount <= quarterBytes) return false;
     return held.amount > 3 * quarterBytes || this.unauthenticatedBytes > quarterBytes;
@@ -263,7 +263,7 @@ export class MemoryBudget {
     // Prevent recursion: rejecting a request creates a response, whose charge leads back here.
     if (this.#isEnforcing) return;
     this.#isEnforcing = true;
-    while (this.#isOverLimit) {
+    while (this.#isOverLimit()) {
       const victim = this.#victimFor(charged);
       const before = victim.heldBytes;
       const reason = victim.isAuthenticated ? 'it uses the most memory' : 'it is not authenticated';
@@ -301,7 +301,7 @@ export class MemoryBudget {
   }
 
   #checkReaders(now: number): void {
-    const hasWaiters = this.#hasWaiters;
+    const hasWaiters = this.#hasWaiters();
     if (!hasWaiters && this.bytes <= this.limitBytes) {
       this.#stopChecking?.();
       this.#stopChecking = null;

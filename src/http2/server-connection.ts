@@ -380,7 +380,7 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
     if (this.#isClosed) return;
     this.#lastReceivedAt = performance.now();
     this.#pingedAt = 0;
-    const isScheduled = this.#hasInput;
+    const isScheduled = this.#hasInput();
     this.#input.push({ bytes, receivedAt: this.#lastReceivedAt });
     this.#unreadBytes += bytes.length + CHUNK_BYTES;
     if (!isScheduled) {
@@ -390,34 +390,34 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
       this.memory.run(this.#readInput);
       this.#isReadingAtOnce = false;
     }
-    if (!this.#hasInput) return;
+    if (!this.#hasInput()) return;
     if (!this.memory.mayReadAhead(this.#unreadBytes)) this.#stream.pause();
     this.#countMemory();
   }
 
-  get #hasInput(): boolean {
+  #hasInput(): boolean {
     return !this.#isClosed && (this.#input.length > 0 || this.#resumeFrame !== null);
   }
 
   readonly #readInput: Task = () => {
     const { budget } = this.memory;
     try {
-      while (this.#hasInput) {
+      while (this.#hasInput()) {
         const resumeFrame = this.#resumeFrame;
         this.#resumeFrame = null;
         if (resumeFrame) resumeFrame();
         else this.#readChunk();
-        if (this.#hasInput && budget.scheduler.isOver) break;
+        if (this.#hasInput() && budget.scheduler.isOver) break;
       }
     } catch (thrown) {
       this.#fail(thrown);
     }
     if (this.#isClosed) this.#discardInput();
     const { memory } = this;
-    const mayReceive = !this.#hasInput || memory.mayReadAhead(this.#unreadBytes);
+    const mayReceive = !this.#hasInput() || memory.mayReadAhead(this.#unreadBytes);
     if (mayReceive && this.#stream.isPaused()) this.#stream.resume();
     this.#countMemory();
-    if (!this.#hasInput || memory.owner === this.#scheduledAs) return this.#hasInput;
+    if (!this.#hasInput() || memory.owner === this.#scheduledAs) return this.#hasInput();
     // The client has authenticated since this task was scheduled, so move the task to the scheduler
     // queue of the client's user.
     this.#scheduledAs = memory.owner;
