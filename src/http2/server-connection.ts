@@ -396,28 +396,30 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
   }
 
   #hasInput(): boolean {
-    return !this.#isClosed && (this.#input.length > 0 || this.#resumeFrame !== null);
+    return !this.#isClosed && (this.#unreadBytes > 0 || this.#resumeFrame !== null);
   }
 
   readonly #readInput: Task = () => {
     const { budget } = this.memory;
+    let hasInput = this.#hasInput();
     try {
-      while (this.#hasInput()) {
+      while (hasInput) {
         const resumeFrame = this.#resumeFrame;
         this.#resumeFrame = null;
         if (resumeFrame) resumeFrame();
         else this.#readChunk();
-        if (this.#hasInput() && budget.scheduler.isOver) break;
+        hasInput = this.#hasInput();
+        if (hasInput && budget.scheduler.isOver) break;
       }
     } catch (thrown) {
       this.#fail(thrown);
     }
     if (this.#isClosed) this.#discardInput();
     const { memory } = this;
-    const mayReceive = !this.#hasInput() || memory.mayReadAhead(this.#unreadBytes);
+    const mayReceive = !hasInput || memory.mayReadAhead(this.#unreadBytes);
     if (mayReceive && this.#stream.isPaused()) this.#stream.resume();
     this.#countMemory();
-    if (!this.#hasInput() || memory.owner === this.#scheduledAs) return this.#hasInput();
+    if (!hasInput || memory.owner === this.#scheduledAs) return hasInput;
     // The client has authenticated since this task was scheduled, so move the task to the scheduler
     // queue of the client's user.
     this.#scheduledAs = memory.owner;
