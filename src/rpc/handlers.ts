@@ -228,7 +228,10 @@ export interface ServiceTable {
   readonly earlyAdmission?: ReadonlyMap<string, Pick<Admission, 'refusesUnread'>>;
 }
 
-/** Combines the handlers of several services into one table. */
+/**
+ * Combines the handlers of several services into one table. The result has no `authenticate` and no
+ * `earlyAdmission`.
+ */
 export function mergeTables(...tables: readonly ServiceTable[]): ServiceTable {
   return {
     unary: new Map(tables.flatMap(({ unary }) => [...unary])),

@@ -180,8 +180,10 @@ export class Queries {
       const part = opened(open, kv, done);
       if (part) done(null, part);
     };
-    const begin = (): void =>
-      this.#run(call, done, () => this.applier.read(budget.untilCancelled(read)));
+    const step = (): void => {
+      if (!budget.isCancelled) this.applier.read(budget.untilCancelled(read));
+    };
+    const begin = (): void => this.#run(call, done, step);
     const { clock } = this.context;
     if (request.serializable) {
       clock.defer(begin);
