@@ -18,10 +18,13 @@ const ALL_KEYS = rangeOf({ key: '\0', rangeEnd: '\0' });
 
 interface Write {
   readonly key: string;
+  readonly replica: Replica;
   readonly environment: string;
   readonly sentMs: number;
   /** The member that has acknowledged it. */
   by?: Member;
+  /** Whether it may remain only in `set-aside/`. */
+  isSuperseded?: boolean;
 }
 
 /**
@@ -37,6 +40,8 @@ export class Ledger {
   #spared = new Set<string>();
   /** When the first machine was cloned. */
   clonedMs = Infinity;
+  /** The machines that were rolled back, and the clones. */
+  readonly outdated = new Set<Replica>();
 
   constructor(private readonly world: World) {}
 
@@ -44,6 +49,13 @@ export class Ledger {
   onMistake(deletesData = false): void {
     this.#mistakeMs = this.world.scheduler.nowMs;
     this.#spared = deletesData ? new Set() : this.#onDisks(installedKeySpace);
+  }
+
+  /** Call it when another leader has superseded an outdated machine that has served. */
+  onSuperseded(): void {
+    for (const write of this.#writes.values()) {
+      if (this.outdated.has(write.replica)) write.isSuperseded = true;
+    }
   }
 
   /** Whether a member has acknowledged a write in production since the last mistake. */
@@ -56,7 +68,7 @@ export class Ledger {
   write(replica: Replica): Promise<boolean> {
     const { environment } = replica;
     const key = `write-${this.#writes.size};`;
-    const write: Write = { key, environment, sentMs: this.world.scheduler.nowMs };
+    const write: Write = { key, replica, environment, sentMs: this.world.scheduler.nowMs };
     this.#writes.set(key, write);
     return request(this.world, replica, async (member) => {
       await put(member, key);
@@ -117,7 +129,7 @@ export class Ledger {
       // A repair may lose the writes of the cluster that it replaces.
       const { ancestors } = one.member.identity.timeline;
       const lost = this.#acknowledged()
-        .filter((write) => write.environment === environment)
+        .filter((write) => write.environment === environment && !write.isSuperseded)
         .filter(({ by }) => !ancestors.includes(by!.identity.timeline.id))
         .find(({ key }) => !one.keys.includes(key));
       assertInvariant(!lost, 'no silent loss', `${name} lacks ${lost?.key} and is healthy`);

@@ -47,6 +47,7 @@ const MISTAKES = {
       replica.loadImage(
         isSameMoment ? images[moment % images.length]! : operator.random.pick(images),
       );
+      operator.ledger.outdated.add(replica);
       replica.bootAfter(operator.random.real(0, 500));
     }
   },
@@ -148,15 +149,15 @@ export async function runMistakesSeed(
     // A server opens its ports for clients when its member has published its incarnation.
     const isServing = member.consensus.isVoter && member.isPublished && ledger.hasServed(member);
     // An outdated disk can serve for a moment before another leader supersedes it: a rolled-back
-    // majority, or a clone of the only voter while that voter restarts. This counts as a late
-    // effect of the mistake (see the limits in docs/design/lifecycle.md).
+    // majority, or a clone of the only voter while that voter restarts. See the limits in
+    // docs/design/lifecycle.md.
+    const isOutdated = [...ledger.outdated].some(({ process }) => process?.member === member);
     const hasOtherLeader = world.replicas.some(
       ({ serving, environment }) =>
         environment === 'production' && serving !== member && serving?.isLeader,
     );
-    const hasOutdatedDisk = made.includes('rollback') || made.includes('clone in production');
-    const isSuperseded = code === 'MEMBER_DATA_COPIED' && hasOutdatedDisk && hasOtherLeader;
-    if (isServing && isSuperseded) return ledger.onMistake();
+    const isSuperseded = code === 'MEMBER_DATA_COPIED' && isOutdated && hasOtherLeader;
+    if (isServing && isSuperseded) return ledger.onSuperseded();
     // Nothing distinguishes a clone in the same environment from its original.
     const isExcused = isAskedFor || made.includes('clone in production');
     const text = `${member.options.name} has served, and stops: ${message}`;
@@ -268,8 +269,10 @@ function someMachines({ random, snapshots }: Operator): Replica[] {
   return random.shuffle([...snapshots.keys()]).slice(0, random.between(1, snapshots.size));
 }
 
-function clone({ world, random, snapshots }: Operator, original: Replica, environment: string) {
+function clone(operator: Operator, original: Replica, environment: string) {
+  const { world, random, snapshots, ledger } = operator;
   const [copy] = world.add(1, 500) as [Replica];
   copy.environment = environment;
+  ledger.outdated.add(copy);
   copy.loadImage(random.pick([original.volume.image(), ...snapshots.get(original)!.slice(-1)]));
 }
