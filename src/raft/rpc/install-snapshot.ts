@@ -154,6 +154,7 @@ export async function answerInstallSnapshot(
   raft: Raft,
   args: InstallSnapshotArgs,
 ): Promise<InstallSnapshotReply | null> {
+  if (raft.guard(() => hasDivergedFrom(raft, args)) !== false) return null;
   checkLeader(raft, args.term, args.leaderId);
   const decided = raft.guard(() => handleInstallSnapshot(raft, args));
   if (decided === undefined || decided === 'ignore') return null;
@@ -173,6 +174,16 @@ export async function answerInstallSnapshot(
 }
 
 /**
+ * Whether the sender's log has diverged from this member's log. This check precedes `checkLeader`,
+ * because a rolled-back majority can elect a second leader in the same term.
+ */
+function hasDivergedFrom(raft: Raft, args: InstallSnapshotArgs): boolean {
+  if (args.term < raft.currentTerm) return false;
+  const { index: lastIndex, termHistory = [] } = args.snapshot;
+  return rejectsLeader(raft, args, findDivergence(raft, { lastIndex, termHistory }));
+}
+
+/**
  * Decides what to do with a chunk. Returns one of these:
  * - a reply that can be sent without writing the chunk;
  * - `'write'` if this is the next expected chunk;
@@ -185,8 +196,6 @@ function handleInstallSnapshot(
   if (args.term < raft.currentTerm) {
     return { term: raft.currentTerm, nextOffset: 0, installed: false };
   }
-  const { index: lastIndex, termHistory = [] } = args.snapshot;
-  if (rejectsLeader(raft, args, findDivergence(raft, { lastIndex, termHistory }))) return 'ignore';
   raft.followLeader(args.term, args.leaderId);
   if (raft.hasStateThrough(args.snapshot.index)) {
     return { term: raft.currentTerm, nextOffset: 0, installed: true };

@@ -18,7 +18,12 @@ export class RaftCluster {
   #violation: Error | null = null;
   readonly #onViolation = (violation: Error) => (this.#violation ??= violation);
   readonly invariants = new Invariants(this.#onViolation);
-  readonly network = new Network(this.all, this.invariants, this.#onViolation);
+  /** Why members have rejected messages as malformed. Scenarios print these reasons. */
+  readonly rejections: string[] = [];
+  readonly network = new Network(this.all, this.invariants, (error) => {
+    this.rejections.push(error.message);
+    this.#onViolation(error);
+  });
   /** Ignores violations, for scripts with states that no correct member can reach. */
   isForgiving = false;
   /** While true, everything happens in one turn of the event loop. */

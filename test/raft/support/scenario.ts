@@ -62,6 +62,7 @@ class Stage {
     assert.ok(COMMANDS[name], 'unknown command');
     await COMMANDS[name](scene);
     await cluster.drain();
+    for (const reason of cluster.rejections.splice(0)) scene.see(`malformed: ${reason}`);
     for (const member of cluster.all) {
       for (const { message } of member.failures.splice(0)) {
         scene.see(`${member.name}: stopped, ${message}`);
