@@ -45,6 +45,12 @@ const MAX_RECENT_ANSWERS = 64;
  * when many replicas all query each other.
  */
 const MAX_DESCRIBE_TIMEOUT_MS = 8_000;
+/**
+ * While a cluster has no leader, the delay between two surveys is at least this many times as long
+ * as the last survey. On a busy machine, the surveys of many waiting replicas would otherwise take
+ * the CPU time that the voters need to finish an election.
+ */
+const ELECTION_PAUSE_FACTOR = 3;
 
 interface JoiningMemberParts extends Environment {
   readonly peerURLs: readonly string[];
@@ -130,10 +136,11 @@ export class JoiningMember {
       // A bootstrap needs an answer from every replica, so a replica that is always slower than the
       // timeout would prevent it. Double the timeout if the same address fails twice in a row. A
       // single timeout is more likely a lost message, for which waiting longer does not help.
-      const hasTimedOut = clock.now() - askedAt >= timeoutMs;
-      if (found.answers.some(hasCluster)) {
+      const surveyMs = clock.now() - askedAt;
+      const members = found.answers.filter(hasCluster);
+      if (members.length > 0) {
         timeoutMs = DESCRIBE_TIMEOUT_MS;
-      } else if (hasTimedOut && found.gaps.some((gap) => previousGaps.includes(gap))) {
+      } else if (surveyMs >= timeoutMs && found.gaps.some((gap) => previousGaps.includes(gap))) {
         timeoutMs = Math.min(2 * timeoutMs, MAX_DESCRIBE_TIMEOUT_MS);
       }
       await this.#learn(found);
@@ -149,7 +156,9 @@ export class JoiningMember {
       deadline = isLimited ? Math.min(deadline, clock.now() + JOIN_TIMEOUT_MS) : Infinity;
       if (clock.now() >= deadline) throw new MemberError('MEMBER_CANNOT_JOIN', reason);
       await onWait(reason);
-      await clock.sleep(backoffMs(SURVEY_BACKOFF, retries), signal);
+      const isElecting = members.length > 0 && members.every(({ cluster }) => cluster.isLeaderless);
+      const pauseMs = isElecting ? ELECTION_PAUSE_FACTOR * surveyMs : 0;
+      await clock.sleep(Math.max(pauseMs, backoffMs(SURVEY_BACKOFF, retries)), signal);
     }
   }
 

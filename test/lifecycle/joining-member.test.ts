@@ -166,6 +166,20 @@ test('a replica withdraws its agreement when an address fails in two surveys', a
   assert.deepEqual(proposal(), []);
 });
 
+test('a replica surveys less often while a slow cluster has no leader', async () => {
+  const replicas = new Replicas();
+  const cluster = { ...NO_CLUSTER, isLeaderless: true };
+  replicas.members.set('a', { ...NO_ANSWER, id: 1n, peerURLs: ['a'], cluster });
+  let surveys = 0;
+  replicas.delayMs = () => {
+    surveys++;
+    return 1_000;
+  };
+  replicas.start('b', 'a');
+  await replicas.clock.run(19_000);
+  assert.equal(surveys, 5);
+});
+
 test('a replica prefers the address of a member to one that forwards to it', async () => {
   const member = { ...NO_ANSWER, id: 1n, peerURLs: ['m'], cluster: undefined };
   const describe = async () => ({ ...member, leaderId: 0n, firstRevision: 0 });
