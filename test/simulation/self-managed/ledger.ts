@@ -38,8 +38,8 @@ export class Ledger {
   #mistakeMs = 0;
   /** The applied writes that the last mistake has left on any disk. */
   #spared = new Set<string>();
-  /** When the first machine was cloned. */
-  clonedMs = Infinity;
+  /** When each environment was cloned from production. */
+  readonly clonedMs = new Map<string, number>();
   /** The machines that were rolled back, and the clones. */
   readonly outdated = new Set<Replica>();
 
@@ -91,9 +91,10 @@ export class Ledger {
 
   #checkRead(replica: Replica, member: Member, revision: number, keys: readonly string[]): void {
     const { name, environment, process } = replica;
+    const clonedMs = this.clonedMs.get(environment) ?? 0;
     const foreign = keys
       .map((key) => this.#writes.get(key)!)
-      .find((write) => write.environment !== environment && write.sentMs > this.clonedMs);
+      .find((write) => write.environment !== environment && write.sentMs > clonedMs);
     const text = `${name} in ${environment} has ${foreign?.key} of ${foreign?.environment}`;
     assertInvariant(foreign === undefined, 'separate environments', text);
 
@@ -113,6 +114,8 @@ export class Ledger {
   /** Call it when the faults have ended, and no client writes. */
   async checkEnd(): Promise<void> {
     const { world } = this;
+    // A write that is still waiting for a leader may be acknowledged after the last reads.
+    const acknowledged = this.#acknowledged();
     const answers = await world.finish(
       'the last reads',
       Promise.all(world.replicas.map((replica) => this.#readIfHealthy(replica))),
@@ -128,7 +131,7 @@ export class Ledger {
       assertInvariant(other === undefined, 'health', text);
       // A repair may lose the writes of the cluster that it replaces.
       const { ancestors } = one.member.identity.timeline;
-      const lost = this.#acknowledged()
+      const lost = acknowledged
         .filter((write) => write.environment === environment && !write.isSuperseded)
         .filter(({ by }) => !ancestors.includes(by!.identity.timeline.id))
         .find(({ key }) => !one.keys.includes(key));

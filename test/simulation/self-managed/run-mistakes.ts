@@ -54,8 +54,8 @@ const MISTAKES = {
   /** The clones have the secret of the originals, and their own `--join`. */
   'clone for staging'(operator) {
     const { world, ledger } = operator;
-    ledger.clonedMs = Math.min(ledger.clonedMs, world.scheduler.nowMs);
     const environment = `staging ${world.scheduler.nowMs}`;
+    ledger.clonedMs.set(environment, world.scheduler.nowMs);
     for (const original of someMachines(operator)) clone(operator, original, environment);
   },
   'clone in production': (operator) => clone(operator, someMachines(operator)[0]!, 'production'),
