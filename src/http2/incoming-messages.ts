@@ -86,7 +86,7 @@ export class MessageReader {
     return end;
   }
 
-  /** Takes in a part of a prefix or a message. Returns all `wanted` bytes once they have arrived. */
+  /** Adds a part of a prefix or a message. Returns all `wanted` bytes once they have arrived. */
   #collect(bytes: Buffer, start: number, end: number, wanted: number): Buffer | null {
     // Most messages between members arrive in one piece, and need not be copied.
     if (end - start === wanted) return viewOrCopy(bytes, start, end);
