@@ -51,6 +51,8 @@ const MAX_DESCRIBE_TIMEOUT_MS = 8_000;
  * the CPU time that the voters need to finish an election.
  */
 const ELECTION_PAUSE_FACTOR = 3;
+/** The limit for that delay. A survey can seem very long if the process is suspended during it. */
+const MAX_ELECTION_PAUSE_MS = 8_000;
 
 interface JoiningMemberParts extends Environment {
   readonly peerURLs: readonly string[];
@@ -157,7 +159,8 @@ export class JoiningMember {
       if (clock.now() >= deadline) throw new MemberError('MEMBER_CANNOT_JOIN', reason);
       await onWait(reason);
       const isElecting = members.length > 0 && members.every(({ cluster }) => cluster.isLeaderless);
-      const pauseMs = isElecting ? ELECTION_PAUSE_FACTOR * surveyMs : 0;
+      const electionPauseMs = Math.min(ELECTION_PAUSE_FACTOR * surveyMs, MAX_ELECTION_PAUSE_MS);
+      const pauseMs = isElecting ? electionPauseMs : 0;
       await clock.sleep(Math.max(pauseMs, backoffMs(SURVEY_BACKOFF, retries)), signal);
     }
   }

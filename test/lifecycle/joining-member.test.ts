@@ -180,6 +180,22 @@ test('a replica surveys less often while a slow cluster has no leader', async ()
   assert.equal(surveys, 5);
 });
 
+test('a replica that was suspended during a survey soon surveys again', async () => {
+  const replicas = new Replicas();
+  const cluster = { ...NO_CLUSTER, isLeaderless: true };
+  replicas.members.set('a', { ...NO_ANSWER, id: 1n, peerURLs: ['a'], cluster });
+  const { clock } = replicas;
+  let surveys = 0;
+  replicas.delayMs = () => {
+    if (++surveys === 1) clock.jump(600_000);
+    return 0;
+  };
+  replicas.start('b', 'a');
+  await clock.run(0);
+  await clock.run(10_000);
+  assert.ok(surveys > 1, 'the replica is still waiting');
+});
+
 test('a replica prefers the address of a member to one that forwards to it', async () => {
   const member = { ...NO_ANSWER, id: 1n, peerURLs: ['m'], cluster: undefined };
   const describe = async () => ({ ...member, leaderId: 0n, firstRevision: 0 });
