@@ -14,7 +14,6 @@ export type {
   RepairOptions,
 } from './embed/embedded-node.js';
 export type {
-  ClusterMember,
   LeaderChange,
   MembershipChange,
   NodeStatus,

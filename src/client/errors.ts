@@ -50,7 +50,7 @@ export class ClientError extends RaftkvError {
    */
   readonly endpoint: string;
   /** The call can be repeated safely and may succeed later. */
-  readonly retryable: boolean;
+  override readonly retryable: boolean;
   /**
    * Whether the write may have been applied despite the error. If this is true and `retryable` is
    * false, read the key before you repeat the write, to check whether it was applied.
@@ -65,7 +65,7 @@ export class ClientError extends RaftkvError {
   constructor(
     code: ClientErrorCode,
     message: string,
-    details: Partial<Omit<ClientError, keyof RaftkvError | 'reason'>> & ErrorOptions = {},
+    details: Partial<Omit<ClientError, keyof Error | 'code' | 'reason'>> & ErrorOptions = {},
   ) {
     super(message, details.cause === undefined ? undefined : { cause: details.cause });
     this.code = code;

@@ -32,7 +32,7 @@ export class CoordinationError extends RaftkvError {
   /** The kind of the error. */
   readonly code: CoordinationErrorCode;
   /** Whether the call can be repeated safely and may succeed later. */
-  readonly retryable: boolean;
+  override readonly retryable: boolean;
   /**
    * Whether the write may have been applied despite the error. If so, read the key before you write
    * it again.

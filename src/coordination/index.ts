@@ -45,6 +45,6 @@ export type {
   WatchOptions,
 } from './recipes/watch.js';
 export type { Claim } from './recipes/work.js';
-export type { ClusterStatus, MemberInfo } from './status.js';
+export type { ClusterMember, ClusterStatus } from './status.js';
 export type { Comparison, OperationResult, Transaction, TxnOperation, TxnResult } from './txn.js';
 export type * from './types.js';

@@ -12,15 +12,17 @@ export interface ClusterStatus {
   /** The latest revision that the member has applied. */
   readonly revision: number;
   /** All members, including members that are not running. */
-  readonly members: readonly MemberInfo[];
+  readonly members: readonly ClusterMember[];
 }
 
 /** A member in {@link ClusterStatus}. */
-export interface MemberInfo {
+export interface ClusterMember {
   /** The ID of the member, as 16 hexadecimal digits. */
   readonly id: string;
   /** The name of the member. It is empty until the member has started for the first time. */
   readonly name: string;
+  /** The URLs at which other members reach this member. */
+  readonly peerUrls: readonly string[];
   /** The URLs at which the member serves clients. */
   readonly clientUrls: readonly string[];
   /** Whether the member is a learner. A learner receives all data, but does not vote. */
@@ -36,9 +38,10 @@ export async function readStatus(operation: Operation): Promise<ClusterStatus> {
     leader: leader === 0n ? null : formatPaddedId(leader),
     term: raftTerm,
     revision: header.revision,
-    members: members.map(({ ID, name, clientURLs, isLearner }) => ({
+    members: members.map(({ ID, name, peerURLs, clientURLs, isLearner }) => ({
       id: formatPaddedId(ID),
       name,
+      peerUrls: peerURLs,
       clientUrls: clientURLs,
       isLearner,
     })),

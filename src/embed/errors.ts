@@ -19,7 +19,7 @@ export type NodeErrorCode =
 /** An error of an embedded member. Calls to the member can also fail with a ClientError. */
 export class NodeError extends RaftkvError {
   /** Whether the same call may succeed if it is repeated later. */
-  readonly retryable: boolean;
+  override readonly retryable: boolean;
   /** Always false, because a NodeError never comes from a write that may have been applied. */
   readonly maybeApplied = false;
 

@@ -1,46 +1,24 @@
-/** A member of the cluster, as `EmbeddedNode.status` lists it. */
-export interface ClusterMember {
-  /** The id of the member, as 16 hexadecimal digits. */
-  readonly id: string;
-  /** The name of the member. It is empty until the member has started for the first time. */
-  readonly name: string;
-  /** A learner has all data, but no vote. */
-  readonly isLearner: boolean;
-  /** The URLs at which other members reach this member. */
-  readonly peerUrls: readonly string[];
-  /** The URLs at which clients reach this member. Empty if it has no client port. */
-  readonly clientUrls: readonly string[];
-}
+import type { ClusterStatus } from '../coordination/status.js';
 
 /** What a node's member knows about itself and its cluster. */
-export interface NodeStatus {
+export interface NodeStatus extends ClusterStatus {
   /** The id of the member: 16 hexadecimal digits. */
   readonly id: string;
   /** The name of the member. */
   readonly name: string;
-  /** The id of the cluster, as 16 hexadecimal digits. */
-  readonly clusterId: string;
   /** The role of the member in Raft. Learners and stopped members are followers. */
   readonly role: 'follower' | 'preCandidate' | 'candidate' | 'leader';
-  /** The Raft term. It increases with each election. */
-  readonly term: number;
   /**
    * True if the member has failed, if the node is closed, if another process is taking over the
    * member, or if the process that runs the member has not answered for three seconds.
    */
   readonly isStopped: boolean;
-  /** The id of the leader, or null if the member knows no leader. */
-  readonly leader: string | null;
-  /** The current revision of the key-value store on this member. */
-  readonly revision: number;
   /** The index of the last log entry that the member knows to be committed. */
   readonly commitIndex: number;
   /** The index of the last log entry that the member has applied. */
   readonly appliedIndex: number;
   /** The size of the key space on disk. */
   readonly dbSizeBytes: number;
-  /** All members of the cluster, this one included. */
-  readonly members: readonly ClusterMember[];
 }
 
 /** The argument of the `leader` event. */

@@ -5,6 +5,13 @@
 export abstract class RaftkvError extends Error {
   /** What has happened. docs/reference/errors.md lists all codes. */
   abstract readonly code: string;
+  /** Whether the call can be repeated safely and may succeed later. */
+  declare readonly retryable: boolean;
+
+  static {
+    // The default is not enumerable, so that it does not appear in each logged error.
+    Object.defineProperty(this.prototype, 'retryable', { value: false, writable: true });
+  }
 
   /** The name of the class. */
   override get name(): string {

@@ -83,7 +83,7 @@ test('rejects options that are unknown or do not fit together', () => {
 });
 
 test('rejects a logger or a signal of the wrong type', async () => {
-  const invalid = (message: RegExp) => ({ code: 'CONFIG_INVALID', message });
+  const invalid = (message: RegExp) => ({ code: 'CONFIG_INVALID', message, retryable: false });
   await assert.rejects(start({ logger: {} as never }), invalid(/logger .* must be console, /));
   await assert.rejects(start({ signal: new AbortController() as never }), invalid(/AbortSignal/));
 });
