@@ -7,6 +7,7 @@ import { etcdRelease, isInstalled } from '../cluster/harness.js';
 import { Contestant, readProc, sum } from './contestants.js';
 import { measureFullLoad } from './full-load.js';
 import { measureKeys } from './keys.js';
+import { measureLibraries } from './library.js';
 import { measureSpike } from './overload.js';
 import { drawPicture } from './picture.js';
 import { renderResults } from './report.js';
@@ -35,6 +36,7 @@ Other loads:
   --picture FILE   the steady load apart and on loopback, and three rows at full load, drawn as SVG
   --keys N         one member with this many keys, written in random order; one round by default
   --embedded       the memory of an application that is a member itself
+  --library        locks, puts and gets of an application, beside etcd3 and redlock; 90 seconds
 `;
 
 const { values } = parseArgs({
@@ -56,6 +58,7 @@ const { values } = parseArgs({
     seconds: { type: 'string', default: '15' },
     picture: { type: 'string' },
     keys: { type: 'string' },
+    library: { type: 'boolean', default: false },
     embedded: { type: 'boolean', default: false },
   },
 });
@@ -70,6 +73,11 @@ if (values.embedded) {
       stdio: 'inherit',
     });
   }
+  process.exit();
+}
+if (values.library) {
+  const rounds = Number(values.rounds ?? (values.quick ? 1 : 5));
+  console.log(await measureLibraries(rounds, values.quick ? 100 : 400));
   process.exit();
 }
 

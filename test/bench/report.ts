@@ -8,7 +8,7 @@ export function formatNumber(value: number): string {
 }
 
 /** The median and the range. */
-function summarize(values: readonly number[] = []): string {
+export function summarize(values: readonly number[] = []): string {
   const [middle, low, high] = [median(values), Math.min(...values), Math.max(...values)];
   const range = low < high ? ` (${formatNumber(low)}-${formatNumber(high)})` : '';
   return formatNumber(middle) + range;

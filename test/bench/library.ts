@@ -1,0 +1,144 @@
+/* What locks, puts and gets cost an application. Each library has one server that syncs writes. */
+import { type ChildProcess, fork } from 'node:child_process';
+import { availableParallelism, loadavg } from 'node:os';
+import { join } from 'node:path';
+import Table from 'cli-table3';
+import { Running } from '../cli/processes.js';
+import { CACHE, missing, PROJECT, run, workFolder } from '../clients/programs.js';
+import { Cluster, isInstalled, type Program } from '../cluster/harness.js';
+import { freePort } from '../cluster/ports.js';
+import { summarize } from './report.js';
+
+const REDIS_PACKAGES = ['ioredis@6.2.0', 'redlock@4.2.0'];
+const CONCURRENCY = 100;
+const LOADS = ['lock', 'put', 'get'].flatMap((call) => [
+  { column: `${call}, ms`, call, concurrency: 1 },
+  { column: `${call}s/s`, call, concurrency: CONCURRENCY },
+]);
+/** The results of these rounds are discarded, because V8 is still compiling. */
+const WARM_UP_ROUNDS = 2;
+
+const CLIENT_WITH_ETCD = 'raftkv/client, with etcd';
+const ETCD3 = 'etcd3, with etcd';
+
+type Cleanups = (() => unknown)[];
+
+/** A process of library-user.js. */
+class Application {
+  /** For each column, the value of each round. */
+  readonly results = new Map(LOADS.map(({ column }) => [column, [] as number[]]));
+
+  constructor(private readonly child: ChildProcess) {}
+
+  answer(): Promise<number> {
+    return new Promise((resolve, reject) => {
+      const onExit = () => reject(new Error(`${this.child.spawnargs.join(' ')} has ended`));
+      this.child.once('exit', onExit).once('message', (value: number) => {
+        this.child.off('exit', onExit);
+        resolve(value);
+      });
+    });
+  }
+
+  /** Returns the mean time of a call in ms, or for concurrent calls their rate. */
+  async measure(load: (typeof LOADS)[number], ms: number): Promise<number> {
+    this.child.send({ ...load, ms });
+    const msPerCall = await this.answer();
+    return load.concurrency === 1 ? msPerCall : 1000 / msPerCall;
+  }
+}
+
+/** Returns the report. The libraries take turns of `turnMs`, in alternating order. */
+export async function measureLibraries(rounds: number, turnMs: number): Promise<string> {
+  const [loadBefore] = loadavg();
+  const cleanups: Cleanups = [];
+  const applications = new Map<string, Application>();
+  try {
+    for (const [name, args] of await startServers(cleanups)) {
+      const child = fork(join(PROJECT, 'test/bench/library-user.js'), args);
+      cleanups.push(() => child.kill());
+      const application = new Application(child);
+      await application.answer();
+      applications.set(name, application);
+    }
+    const inTurn = [...applications.values()];
+    for (let round = -WARM_UP_ROUNDS; round < rounds; round++) {
+      console.error(round < 0 ? 'warming up' : `round ${round + 1} of ${rounds}`);
+      inTurn.reverse();
+      for (const load of LOADS) {
+        for (const application of inTurn) {
+          const value = await application.measure(load, turnMs);
+          if (round >= 0) application.results.get(load.column)!.push(value);
+        }
+      }
+    }
+  } finally {
+    for (const cleanup of cleanups.reverse()) await cleanup();
+  }
+  return `Node.js ${process.versions.node}, ${availableParallelism()} cores, load ${loadBefore}.
+One server each, every write synced. Medians and ranges of ${rounds} round(s).
+Times are means with one call at a time, and rates are with ${CONCURRENCY} names at once.
+${render(applications)}`;
+}
+
+/** Returns the arguments of library-user.js for each row whose server is installed. */
+async function startServers(cleanups: Cleanups): Promise<Map<string, string[]>> {
+  const start = async (program: Program): Promise<string> => {
+    const cluster = await Cluster.prepare({ program, members: 1 });
+    cleanups.push(() => cluster.destroy());
+    cluster.members[0]!.start();
+    await cluster.ready();
+    return cluster.endpoints[0]!;
+  };
+  const rows = new Map([
+    ['embedded', ['embedded', workFolder('bench')]],
+    ['raftkv/client, with raftkv', ['client', await start('raftkv')]],
+  ]);
+  if (isInstalled('etcd')) {
+    const endpoint = await start('etcd');
+    rows.set(CLIENT_WITH_ETCD, ['client', endpoint]).set(ETCD3, ['etcd3', endpoint]);
+  } else {
+    console.error('skipping etcd, which `node test/etcd.js` builds');
+  }
+  const packages = join(CACHE, 'raftkv-bench');
+  const obstacle = missing('redis-server') || (await installRedlock(packages));
+  if (obstacle) console.error(`skipping redlock: ${obstacle}`);
+  else rows.set('redlock, with Redis', ['redlock', await startRedis(cleanups), packages]);
+  return rows;
+}
+
+/** Resolves to the reason of a failure, or to false. */
+function installRedlock(folder: string): Promise<string | false> {
+  const flags = ['--prefix', folder, '--prefer-offline', '--ignore-scripts', '--no-audit'];
+  const installing = run('npm', ['install', ...flags, ...REDIS_PACKAGES], { timeout: 30_000 });
+  return installing.then(() => false, String);
+}
+
+async function startRedis(cleanups: Cleanups): Promise<string> {
+  const port = String(await freePort());
+  const place = ['--bind', '127.0.0.1', '--port', port, '--dir', workFolder('redis')];
+  const syncs = ['--appendonly', 'yes', '--appendfsync', 'always', '--save', ''];
+  const redis = new Running([...place, ...syncs], {}, { program: ['redis-server'] });
+  cleanups.push(() => redis.kill());
+  await redis.said(/Ready to accept connections/);
+  return `redis://127.0.0.1:${port}`;
+}
+
+function render(applications: ReadonlyMap<string, Application>): string {
+  const table = new Table({
+    head: ['', ...LOADS.map(({ column }) => column)],
+    style: { head: [], border: [], compact: true },
+  });
+  for (const [name, { results }] of applications) {
+    table.push([name, ...Array.from(results.values(), (values) => summarize(values))]);
+  }
+  const cell = (row: string, column: string) => applications.get(row)?.results.get(column) ?? [];
+  const ratio = (ours: number[], theirs: number[]) =>
+    summarize(ours.map((value, round) => value / theirs[round]!));
+  const toEtcd3 = (column: string) => ratio(cell(CLIENT_WITH_ETCD, column), cell(ETCD3, column));
+  const toPut = ratio(cell('embedded', 'lock, ms'), cell('embedded', 'put, ms'));
+  return `${table.toString()}
+embedded, time of a lock / time of a put: ${toPut}, target at most 3
+raftkv/client / etcd3, time of a lock: ${toEtcd3('lock, ms')}, target at most 0.7
+raftkv/client / etcd3, rate of locks: ${toEtcd3('locks/s')}, target at least 1.7`;
+}
