@@ -68,6 +68,10 @@ const STATUSES: Readonly<
   KV_AUTH_NO_PASSWORD_USER: unknown(
     'auth: authentication failed, password was given for no password user',
   ),
+  KV_AUTH_PASSWORD_NOT_ALLOWED: failedPrecondition(
+    'raftkv: a user that was created without a password cannot be given one; ' +
+      'add another user with a password, and grant it the same roles',
+  ),
   KV_AUTH_VERIFY_ONLY: unknown('auth: token signing attempted with verify-only key'),
   KV_AUTH_OLD_REVISION: invalidArgument(EtcdError.oldAuthRevision),
   KV_NO_SPACE: { code: Status.RESOURCE_EXHAUSTED, message: EtcdError.noSpace },

@@ -15,6 +15,9 @@ import { call, Cluster, program, TEST_TIMEOUT_MS } from './harness.js';
 const options = { timeout: TEST_TIMEOUT_MS };
 const FAILED = 'etcdserver: authentication failed, invalid user ID or password';
 const NO_PASSWORD = 'auth: authentication failed, password was given for no password user';
+const NOT_ALLOWED =
+  'raftkv: a user that was created without a password cannot be given one; ' +
+  'add another user with a password, and grant it the same roles';
 /** The hash of `pässword`, made by etcd with --bcrypt-cost=4. */
 const HASH = '$2a$04$0.E8SEGeWbCjjgg4VIoE1utXjIwP7/JIXG5mQMKYiSBGfaNUb.EpK';
 const b64 = (text: string): string => Buffer.from(text).toString('base64');
@@ -69,6 +72,8 @@ test('passwords and their hashes are set as in etcd', options, async (t) => {
   const hashed = (hash: string) => ({ hashedPassword: b64(hash) });
   const old = { password: 'old' };
   const without = { options: { no_password: true } };
+  // See docs/reference/differences-from-etcd.md.
+  const notStored = program === 'etcd' ? 'ok' : NOT_ALLOWED;
   const cases: readonly (readonly [added: Fields, changed: Fields | null, string, string[]])[] = [
     [old, { password: 'new' }, 'ok', ['new']],
     [old, {}, 'ok', []],
@@ -82,8 +87,8 @@ test('passwords and their hashes are set as in etcd', options, async (t) => {
     [old, hashed(HASH.replace('04', '32')), 'ok', []],
     [old, { hashedPassword: HASH }, NO_PASSWORD, ['old']],
     [old, { hashedPassword: 'YQ' }, NO_PASSWORD, ['old']],
-    [without, { password: 'new' }, 'ok', []],
-    [without, hashed(HASH), 'ok', []],
+    [without, { password: 'new' }, notStored, []],
+    [without, hashed(HASH), notStored, []],
     [without, { hashedPassword: HASH }, 'ok', []],
     [{ ...without, ...old, ...hashed(HASH) }, null, 'ok', []],
     [{}, null, 'ok', ['']],

@@ -71,14 +71,20 @@ async function enable(side: Side): Promise<void> {
   for (const name of ['root', 'ann', 'bob']) await logIn(side, { name, password: 'x' });
 }
 
+/**
+ * Only cyd can be created without a password. etcd pretends to change the password of such a user
+ * (docs/reference/differences-from-etcd.md).
+ */
+const isPasswordChanged = (name: string) => name !== 'root' && name !== 'cyd';
 const perm = fc.tuple(fc.nat(2), permitted).map(([permType, range]) => ({ permType, ...range }));
 const manage = any.weighted(
+  [6, call(Auth.UserAdd, { name: user.filter(isPasswordChanged), password })],
   [
-    6,
+    2,
     call(Auth.UserAdd, {
-      name: user.filter((name) => name !== 'root'),
+      name: fc.constant('cyd'),
       password,
-      options: fc.record({ noPassword: any.rarely }),
+      options: fc.record({ noPassword: fc.boolean() }),
     }),
   ],
   // To etcd, a caller without a name is the user without a name
@@ -93,7 +99,7 @@ const manage = any.weighted(
       await side.call(Auth.UserDelete, { name });
     }),
   ],
-  [2, call(Auth.UserChangePassword, { name: user.filter((name) => name !== 'root'), password })],
+  [2, call(Auth.UserChangePassword, { name: user.filter(isPasswordChanged), password })],
   [9, call(Auth.UserGrantRole, { user, role })],
   [4, call(Auth.UserRevokeRole, { name: user, role })],
   [6, call(Auth.RoleAdd, { name: role })],

@@ -148,6 +148,11 @@ export function authService(
       change(AuthOperation.userDelete, AuthService.UserDelete),
       unary(AuthService.UserChangePassword, logger, async (request, call) => {
         const hashedPassword = await newHash(request, call);
+        // The state machine would report success and store nothing, as etcd does.
+        await member.linearizableRead(call);
+        if (hashedPassword !== '' && member.auth.view.user(request.name)?.hasPassword === false) {
+          throw new KvError('KV_AUTH_PASSWORD_NOT_ALLOWED', 'the user cannot have a password');
+        }
         const entry = AuthUserChangePasswordRequest.encode({
           ...request,
           password: '',
