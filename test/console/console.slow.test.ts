@@ -223,6 +223,7 @@ test('creates, renames and deletes a key with a lease', options, async () => {
 test('downloads a backup', options, async () => {
   await open('');
   await page.getByRole('button', { name: 'Backup' }).click();
+  assert.match(await page.getByRole('dialog').innerText(), /not encrypted/);
   const download = page.waitForEvent('download');
   await page.getByRole('button', { name: 'Download' }).click();
   const { stdout } = await raftkv(['snapshot', 'status', await (await download).path()]);

@@ -53,7 +53,8 @@ export function OverviewPage() {
           >
             <p>
               The backup contains all keys with their history, leases, users and roles, as stored by
-              the member that serves this page.
+              the member that serves this page. <strong>The file is not encrypted</strong>, even if
+              scheduled backups are.
             </p>
             <p aria-live="polite">{backupProgress}</p>
           </DialogButton>
