@@ -4,6 +4,7 @@
  * member's data. The state machine records the current timeline and the ones that came before it.
  */
 import type { Logger } from '../lib/logger.js';
+import type { MemberStatus } from '../rpc/generated/raftkv.status.js';
 import type { StateRecord } from '../rpc/generated/raftkv.store.js';
 
 /**
@@ -169,4 +170,21 @@ export function raisedRevision(known: number, nowMs: number, logger: Logger): nu
       'raising the revision by a fixed amount instead, so fencing tokens may repeat',
   );
   return known + FALLBACK_RAISE;
+}
+
+/**
+ * Returns the timestamp for a restore into the running cluster. For the cluster's own backup, it is
+ * the earliest one for which `raisedRevision` is high enough (docs/design/backups.md).
+ */
+export function restoreTimeMs(
+  { revision, leases, ownTimelineIds }: MemberStatus,
+  backup: { readonly revision: number; readonly timelineId: bigint | undefined },
+  nowMs: number,
+): number {
+  const isOwn = ownTimelineIds.some((id) => id === backup.timelineId);
+  // Each lease can still expire, which takes a revision. A watch resumes at the revision after
+  // that, which must count as compacted.
+  const needed = revision + leases + 2;
+  if (!isOwn || backup.revision > revision || needed >= LONG_REVISION) return nowMs;
+  return EPOCH_MS + Math.ceil(needed / (MAX_WRITES_PER_SECOND / 1000));
 }

@@ -148,8 +148,11 @@ export interface MemberApi {
    * Rejects with MEMBER_STOPPED if the member has stopped, and also rejects if the disk fails.
    */
   openBackup(): Promise<Backup>;
-  /** Rejects with KV_RESTORE_REFUSED if the uploaded backup is too large for a member. */
-  requireRestoreFits(id: bigint, call: RequestContext): Promise<void>;
+  /**
+   * Resolves to the timestamp for the last step of a restore. Rejects with KV_RESTORE_REFUSED if
+   * the uploaded backup is too large for a member.
+   */
+  prepareRestore(id: bigint, nowMs: number, call: RequestContext): Promise<number>;
 
   readonly auth: AuthApi;
   readonly leases: Omit<Leases, 'run' | 'failAll'>;

@@ -1,7 +1,7 @@
 import type { Backup } from '../backup/format/writer.js';
 import { AlarmType } from '../kv/alarms.js';
 import { CommandKind } from '../kv/commands.js';
-import { timelineChain } from '../kv/timeline.js';
+import { restoreTimeMs, timelineChain } from '../kv/timeline.js';
 import { isReadOnlyTxn } from '../kv/txn.js';
 import type { RaftkvError } from '../lib/errors.js';
 import { formatId } from '../lib/ids.js';
@@ -236,12 +236,15 @@ export class Member implements MemberApi {
     this.#parts.applier.restoreListeners.push(listener);
   }
 
-  async requireRestoreFits(id: bigint, call: RequestContext): Promise<void> {
+  async prepareRestore(id: bigint, nowMs: number, call: RequestContext): Promise<number> {
     const { context, applier } = this.#parts;
     await this.linearizableRead(call);
     const members = await this.reporter.describeMembers();
     await applier.flush();
-    await this.#disk.keySpace.withView((view) => requireUploadFits(context, view, id, members));
+    const backup = await this.#disk.keySpace.withView((view) =>
+      requireUploadFits(context, view, id, members),
+    );
+    return backup ? restoreTimeMs(this.reporter.describe(), backup, nowMs) : nowMs;
   }
 
   /** Stops permanently, for example because the member was removed from the cluster. */

@@ -167,7 +167,9 @@ export class FakeMember implements MemberApi {
 
   onRestored(): void {}
 
-  async requireRestoreFits(): Promise<void> {}
+  async prepareRestore(_id: bigint, nowMs: number): Promise<number> {
+    return nowMs;
+  }
 
   async openBackup() {
     const chunks = [...this.backupChunks];

@@ -47,8 +47,8 @@ async function contentOf(client: ClusterClient): Promise<string> {
 }
 
 /** Runs a scenario with three simulated members. */
-async function story(t: TestContext) {
-  const cluster = await testCluster({ electionTimeoutMs: 300, heartbeatIntervalMs: 100 });
+async function story(t: TestContext, seed = 1) {
+  const cluster = await testCluster({ seed, electionTimeoutMs: 300, heartbeatIntervalMs: 100 });
   t.after(() => cluster.close());
   // The members publish their command version meanwhile.
   await cluster.advance(1_000);
@@ -97,6 +97,28 @@ test('a restore replaces the keys on all members, also on one that is down', asy
     assert.deepEqual((await client.memberList()).members, members);
     assert.equal((await client.put('c', 'next')).header.revision, revision + 1);
   });
+});
+
+test("a cluster's own backup raises the revision only a little, but ends every watch", async (t) => {
+  const { cluster, client, restore, play } = await story(t);
+  await play(async () => {
+    const first = await backupOf(cluster);
+    // The new revision is a multiple of 100.
+    for (const last of [99, 298, 500]) {
+      while ((await client.put('a', '')).header.revision < last);
+      const revision = await restore(last === 500 ? first : await backupOf(cluster));
+      assert.ok(revision !== null && revision <= last + 102, `${last} became ${revision}`);
+      const resumed = client.watch('a', { startRevision: last + 1 });
+      await assert.rejects(resumed[Symbol.asyncIterator]().next(), { code: 'CLIENT_COMPACTED' });
+    }
+  });
+});
+
+test('tokens rise above those of the lost cluster that has written the backup', async (t) => {
+  const lost = await story(t, 7);
+  const backup = await lost.cluster.run(backupOf(lost.cluster));
+  const { restore, play } = await story(t, 8);
+  await play(async () => assert.ok(((await restore(backup)) ?? 0) > 10 ** 9));
 });
 
 test('each member ends the streams of its clients when it applies a restore', async (t) => {
@@ -287,7 +309,7 @@ for (const [limits, reason] of [
     for (const step of [Step.BEGIN, Step.UPLOAD]) {
       await write(member, CommandKind.restore, RestoreRequest.encode({ ...request, step }));
     }
-    await assert.rejects(member.requireRestoreFits(1n, {}), reason);
+    await assert.rejects(member.prepareRestore(1n, 0, {}), reason);
     assert.equal(member.timelineId, former);
   });
 }

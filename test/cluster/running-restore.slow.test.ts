@@ -90,6 +90,7 @@ scenario(
     assert.match((await at(first, `${restore} --yes`, '', 'alice:a')).stderr, /permission denied/);
     const declined = await at(first, restore, 'no\n');
     assert.match(declined.stdout, /has 1 key and 1 user,.*catch up when they return: r3/s);
+    assert.match(declined.stdout, /The revision jumps to about 100\.\n- /);
     assert.match(declined.stderr, /nothing was restored/);
 
     const restored = await output(first, restore, 'yes\n');

@@ -18,8 +18,9 @@ export function restoreService(
   unixSeconds: () => number,
 ): ServiceTable {
   const propose = async (request: RestoreRequest, call: RequestContext) => {
-    if (request.step === Step.FINISH) await member.requireRestoreFits(request.id, call);
-    const command = RestoreRequest.encode({ ...request, nowMs: 1000 * unixSeconds() });
+    let nowMs = 1000 * unixSeconds();
+    if (request.step === Step.FINISH) nowMs = await member.prepareRestore(request.id, nowMs, call);
+    const command = RestoreRequest.encode({ ...request, nowMs });
     const { revision } = await promised<KvResult>((done) =>
       member.propose(CommandKind.restore, command, call, done),
     );

@@ -127,6 +127,8 @@ export function inspectBackup(path: string, reading: BackupReading = {}) {
 }
 
 export interface Census {
+  readonly revision: number;
+  readonly timelineId: bigint | undefined;
   readonly keys: number;
   readonly users: number;
   readonly isAuthEnabled: boolean;
@@ -146,7 +148,7 @@ export interface Census {
 export class EtcdBackup {
   readonly revision: number;
   /** Reads below this revision are rejected. */
-  readonly #compactRevision: number;
+  readonly compactRevision: number;
   readonly #leases = new SeededSet<bigint>();
   #revisionRecords = 0;
   #hasRoot = false;
@@ -176,12 +178,12 @@ export class EtcdBackup {
           'or a backup that was taken before etcd was upgraded',
       );
     }
-    this.#compactRevision = Math.max(
+    this.compactRevision = Math.max(
       mainOrNever(this.#value('meta', 'scheduledCompactRev')),
       mainOrNever(this.#value('meta', 'finishedCompactRev')),
     );
     const lastChange = mainOrNever(file.last('key')?.[0]);
-    this.revision = Math.max(FIRST_REVISION, this.#compactRevision, lastChange);
+    this.revision = Math.max(FIRST_REVISION, this.compactRevision, lastChange);
     if (this.revision > MAX_REVISION) {
       throw new SnapshotStreamError(
         `its revision ${this.revision} is above the limit of ${MAX_REVISION}`,
@@ -245,12 +247,27 @@ export class EtcdBackup {
       yield;
     }
     const users = this.#count('authUsers');
-    return { keys, users, isAuthEnabled: this.#isAuthEnabled(), dataBytes, memoryBytes };
+    return {
+      revision: this.revision,
+      timelineId: this.origin()?.timelineId,
+      keys,
+      users,
+      isAuthEnabled: this.#isAuthEnabled(),
+      dataBytes,
+      memoryBytes,
+    };
   }
 
   /** Reads and checks all records, in the same way as a restore that drops the history. */
   verify(): void {
     runToEnd(this.#records(false));
+  }
+
+  /** The changes of the keys that begin with `prefix`, oldest first. Can be called repeatedly. */
+  *changes(prefix: string): Generator<Change> {
+    for (const page of this.file.pages('key')) {
+      yield* decodeChanges(page).filter(({ kv }) => kv.key.startsWith(prefix));
+    }
   }
 
   hasLease(id: bigint): boolean {
@@ -278,7 +295,7 @@ export class EtcdBackup {
       appliedIndex: FIRST_ENTRY.index,
       appliedTerm: FIRST_ENTRY.term,
       revision: this.revision,
-      compactRevision: this.#compactRevision,
+      compactRevision: this.compactRevision,
       // Mark the backup's last compaction as unfinished, so that the member repeats it after it
       // starts. That compaction may have been interrupted. Besides, etcd's compaction keeps some
       // deletion records that raftkv's compaction removes.
@@ -302,7 +319,7 @@ export class EtcdBackup {
       yield page.map(([key, value]) => this.#lease(key, value));
     }
     const history = new HistoryCheck(
-      keepsHistory ? this.#compactRevision : this.revision,
+      keepsHistory ? this.compactRevision : this.revision,
       this.revision,
     );
     for (const page of this.file.pages('key')) {

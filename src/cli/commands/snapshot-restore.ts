@@ -7,10 +7,12 @@ import { nameForSafetyBackup, parseBackupName } from '../../backup/names.js';
 import type { Client } from '../../client/client.js';
 import { ClientError } from '../../client/errors.js';
 import { PART_BYTES, restoreCluster } from '../../client/restore.js';
+import { raisedRevision, restoreTimeMs } from '../../kv/timeline.js';
 import { SystemClock } from '../../lib/clock.js';
 import { asError } from '../../lib/errors.js';
 import { formatId, formatPaddedId } from '../../lib/ids.js';
 import { MIN_FREE_BYTES } from '../../lib/limits.js';
+import { silentLogger } from '../../lib/logger.js';
 import { counted, shownName } from '../../member/status/checks.js';
 import { AuthService } from '../../rpc/generated/etcdserverpb.js';
 import {
@@ -114,7 +116,7 @@ async function inspect(path: string, location: string, reading: BackupReading) {
   const { size: sizeBytes } = await stat(path);
   return withBackup(path, reading, (backup) => {
     backup.verify();
-    return { ...backup.census(Infinity), location, path, sizeBytes, revision: backup.revision };
+    return { ...backup.census(Infinity), location, path, sizeBytes };
   });
 }
 
@@ -125,12 +127,16 @@ async function describeConsequences(
   saveTo: string,
 ): Promise<string> {
   const { header, enabled } = await client.call(AuthService.AuthStatus, {});
-  const keys = members.find(({ id }) => id === header.memberId)?.status?.keys ?? 0;
+  const asked = members.find(({ id }) => id === header.memberId)?.status;
+  const keys = asked?.keys ?? 0;
+  const { revision } = header;
+  const timeMs = asked ? restoreTimeMs({ ...asked, revision }, backup, Date.now()) : Date.now();
+  const raised = raisedRevision(Math.max(revision, backup.revision), timeMs, silentLogger);
   const names = (some: readonly DescribedMember[]) => some.map(shownName).join(', ');
   const silent = members.filter(({ status }) => status === undefined);
   const lines = [
     `Cluster ${formatPaddedId(header.clusterId)} (${names(members)}) has ` +
-      `${counted(keys, 'key')}, at revision ${header.revision}.`,
+      `${counted(keys, 'key')}, at revision ${revision}.`,
     `${backup.location} has ${counted(backup.keys, 'key')} and ` +
       `${counted(backup.users, 'user')}, at revision ${backup.revision}.`,
     '',
@@ -140,7 +146,9 @@ async function describeConsequences(
     '- All client leases and locks end. A lock can be granted again while its previous owner',
     '  still uses it. New fencing tokens are higher than the old ones.',
     '- All watches and other streams are closed.',
+    `- The revision jumps to about ${raised}.`,
   ];
+  if (raised >= 2 ** 31) lines.push('  Clients that keep revisions in 32 bits will not work.');
   if (enabled) {
     lines.push(
       '- Authentication stays enabled, and current users with the root role are kept unchanged.',

@@ -1,4 +1,5 @@
 import { MEMBER } from '../../admission/callers.js';
+import type { Census } from '../../backup/format/reader.js';
 import { censusOfUpload, describeShortage } from '../../backup/format/uploaded.js';
 import { loadState } from '../../kv/load.js';
 import { restoreRefused } from '../../kv/restore.js';
@@ -17,10 +18,10 @@ export async function requireUploadFits(
   view: KvView,
   id: bigint,
   members: readonly DescribedMember[],
-): Promise<void> {
+): Promise<Census | null> {
   const { upload } = await loadState(view);
   // Skip the check if the restore has already ended. The state machine then reports the outcome.
-  if (upload?.id !== id || upload.finishedMs > 0) return;
+  if (upload?.id !== id || upload.finishedMs > 0) return null;
   const steps = censusOfUpload(view, upload, maxMemoryBytes);
   const census = await scheduler.finish('reads', MEMBER, steps);
   // Disk space was already checked for each part of the upload.
@@ -30,4 +31,5 @@ export async function requireUploadFits(
     (bytes) => `${bytes} bytes`,
   );
   if (shortage !== null) throw restoreRefused(shortage);
+  return census;
 }

@@ -210,6 +210,8 @@ export class StatusReporter {
       discoveryGaps: this.discoveryGaps,
       backups: this.describeBackups?.(),
       restoreId: kv().restoreId ?? 0n,
+      ownTimelineIds: [...kv().timeline.restores, kv().timeline.id],
+      leases: kv().leases.size,
       automaticRestore: kv().alarms.automaticRestore,
       divergedIds: kv()
         .alarms.list(AlarmType.diverged)
