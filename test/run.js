@@ -43,6 +43,7 @@ const NIGHTLY = [
   'simulation/self-managed/mistakes.slow.test.ts',
   'simulation/self-managed/seeds.slow.test.ts',
   'names',
+  'backup/guide.slow.test.ts',
   'cluster/majority.slow.test.ts',
   'cluster/damaged-log.slow.test.ts',
   'cluster/copied-directory.slow.test.ts',

@@ -340,6 +340,33 @@ test('snapshots', async () => {
   await assertFails({ [`snapshot status ${backup}`]: [1, /backup\.db/] });
 });
 
+test('snapshot recover writes back only the missing keys that had no lease', async () => {
+  const binary = Buffer.of(0, 0xff, 0x0a);
+  await printed('put é/binary', { input: binary });
+  const puts = ['é/a old', 'é/a last', 'é/gone x', 'é/kept old', 'é/leased x --ttl=1h', 'é0 x'];
+  for (const put of puts) await printed(`put ${put}`);
+  for (const line of ['del é/gone', 'del --prefix é', 'put é/kept new']) await printed(line);
+  const file = `"${join(folder, 'recover.db')}"`;
+  const recover = `snapshot recover ${file} é/`;
+  await printed(`snapshot save ${file}`);
+  const listed = await printed(`${recover} --list-deletions`);
+  const [, revision] =
+    /^.* 1 key, .*gone"\nrevision (\d+) deleted 4 keys, .*\n$/.exec(listed) ?? [];
+  await assertPrints({
+    [recover]: /^Recovered 0 keys. Skipped 1 that existed/,
+    [`${recover} --before=${revision}`]:
+      'Recovered 2 keys. Skipped 1 that existed, and 1 with a lease.\n',
+    'get --prefix é --print-value-only': `last\n${binary.toString('latin1')}\nnew\n`,
+    [`compact ${revision}`]: /compacted/,
+    [`snapshot save ${file}`]: /saved/,
+    [`${recover} --list-deletions`]: '',
+  });
+  await assertFails({
+    [`${recover} --before=${revision}`]: [1, /is compacted in this snapshot; use an older one/],
+    [`${recover}typo`]: [1, /found no keys with this prefix/],
+  });
+});
+
 test('mistakes in a command line', async () => {
   await assertFails({
     bogus: [1, /^Error: unknown command "bogus" for "raftkv"; see raftkv --help$/m],

@@ -12,6 +12,15 @@ export const CACHE = process.env['XDG_CACHE_HOME'] || join(homedir(), '.cache');
 
 export const readProjectFile = (path: string) => readFileSync(join(PROJECT, path), 'utf8');
 
+/** The blocks of commands in a section of a page, without their prompts. */
+export function documentedCommands(page: string, heading: string): string[] {
+  const sections = readProjectFile(page).split(/^## /m);
+  const section = sections.find((text) => text.startsWith(`${heading}\n`));
+  const blocks = section?.match(/(?<=^ *```console\n)[^]*?(?=^ *```)/gm);
+  if (!blocks) throw new Error(`${page} has no commands in "${heading}"`);
+  return blocks.map((block) => block.replace(/^ *\$ /gm, ''));
+}
+
 /** A new folder that is removed when the process ends. After a failure it stays, with its logs. */
 export function workFolder(name: string): string {
   const folder = mkdtempSync(join(tmpdir(), `raftkv-${name}-`));

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { eventually, readProjectFile, shell } from '../clients/programs.js';
+import { documentedCommands, eventually, shell } from '../clients/programs.js';
 import { Sandbox } from '../names/sandbox.js';
 import { Machine } from './machine.js';
 import { assertMembers, assertReplaced } from './support.js';
@@ -24,15 +24,7 @@ const h3 = await Machine.create('h3', sandbox);
 const servers = [h1, h2, h3];
 const onServers = <T>(action: (machine: Machine) => Promise<T>) => Promise.all(servers.map(action));
 
-/** The blocks of commands in a section of the page. */
-function documented(heading: string): string[] {
-  const page = readProjectFile('docs/how-to/systemd.md');
-  const section = page.split(/^## /m).find((text) => text.startsWith(`${heading}\n`)) ?? '';
-  const blocks = section.match(/(?<=^```console\n)[^]*?(?=^```)/gm);
-  assert.ok(blocks, `no commands in "${heading}"`);
-  return blocks.map((block) => block.replace(/^\$ /gm, ''));
-}
-
+const documented = (heading: string) => documentedCommands('docs/how-to/systemd.md', heading);
 const asRoot = (line: string) => admin.sh(`eval "$(raftkv certs settings root)"; ${line}`);
 const raftkv = (command: string) => asRoot(`raftkv ${command}`);
 const show = (machine: Machine, property: string) =>

@@ -77,7 +77,8 @@ export class RestoreSource implements Restorer {
 
   async restore(cluster: ClusterMember, choice: Choice): Promise<boolean> {
     const { config, logger } = this.parts;
-    const backup = this.#found.find(({ location }) => location === choice.location);
+    // If `--restore-from` names a file in `--backup-dir`, only the second entry has `isNamed`.
+    const backup = this.#found.findLast(({ location }) => location === choice.location);
     if (backup === undefined) return false;
     logger.info({ backup: backup.location }, 'restoring a backup');
     try {

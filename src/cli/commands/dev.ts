@@ -209,7 +209,7 @@ export const dev = defineCommand({
     members: integer('number of members', 3),
     'data-dir': value('directory for data and logs', '.raftkv-dev'),
     fresh: toggle('delete the data of earlier runs first'),
-    restore: value('start with the data in this unencrypted backup file'),
+    restore: value('start with the keys and users in this unencrypted backup file'),
     'base-port': integer(
       'client port of n1; the port increases by 10 for each additional member, and each peer ' +
         'port is the client port plus 1; 0 selects the client ports 2379, 22379 and 32379',

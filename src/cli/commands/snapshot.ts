@@ -14,6 +14,7 @@ import { withClient } from '../connect.js';
 import { badArguments, commandError } from '../failure.js';
 import { integer, toggle, value } from '../flags.js';
 import { formatRows, humanBytes, note, withProgress, writeResult } from '../output.js';
+import { recover } from './snapshot-recover.js';
 import { save } from './snapshot-save.js';
 
 const backups = () => import('../../backup/restore/manual.js');
@@ -196,4 +197,11 @@ const cancelRestore = defineCommand({
   },
 });
 
-export const snapshotCommands: readonly Command[] = [save, list, status, restore, cancelRestore];
+export const snapshotCommands: readonly Command[] = [
+  save,
+  list,
+  status,
+  restore,
+  cancelRestore,
+  recover,
+];

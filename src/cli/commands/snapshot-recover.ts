@@ -1,0 +1,92 @@
+/* Implements `raftkv snapshot recover`, which copies missing keys from a backup to the cluster. */
+import type { EtcdBackup } from '../../backup/format/reader.js';
+import type { Client } from '../../client/client.js';
+import { keyOf } from '../../client/messages.js';
+import { StringMap } from '../../lib/seeded-map.js';
+import { counted } from '../../member/status/checks.js';
+import { KVService } from '../../rpc/generated/etcdserverpb.js';
+import { findBackup, keyFileOrVariable, openLocation, withLocalFile } from '../backups.js';
+import { defineCommand } from '../command.js';
+import { withClient } from '../connect.js';
+import { commandError } from '../failure.js';
+import { integer, toggle } from '../flags.js';
+import { note, quote, writeLine } from '../output.js';
+
+const CONCURRENT_WRITES = 16;
+
+export const recover = defineCommand({
+  usage: 'snapshot recover <location> <prefix>',
+  description:
+    'Copies the keys with a prefix from a snapshot to the running cluster. ' +
+    'Skips keys that exist in the cluster, and keys that had a lease.',
+  flags: {
+    before: integer('take the keys as they were before this revision; 0 takes the latest', 0),
+    'list-deletions': toggle('only list the revisions that deleted keys with the prefix'),
+    'backup-key-file': keyFileOrVariable,
+  },
+  examples: ['raftkv snapshot recover backup.db app/ --before 812'],
+  async run({ args: [location = '', prefix = ''], flags, globals }) {
+    const { withBackup } = await import('../../backup/format/reader.js');
+    const { store, name } = await openLocation(location, flags['backup-key-file']);
+    await withLocalFile(store, await findBackup(store, name), (path) =>
+      withBackup(path, {}, (backup) => {
+        if (flags['list-deletions']) return listDeletions(backup, keyOf(prefix));
+        const before = flags.before || Infinity;
+        return withClient(globals, (client) => copyKeys(client, backup, keyOf(prefix), before));
+      }),
+    );
+  },
+});
+
+async function listDeletions(backup: EtcdBackup, prefix: string): Promise<void> {
+  const deletions = new Map<number, { first: string; count: number }>();
+  for (const { main, kv } of backup.changes(prefix)) {
+    if (kv.version > 0 || main <= backup.compactRevision) continue;
+    const { first, count } = deletions.get(main) ?? { first: kv.key, count: 0 };
+    deletions.set(main, { first, count: count + 1 });
+  }
+  if (deletions.size === 0) note('the history in this snapshot has no such deletion');
+  for (const [revision, { first, count }] of deletions) {
+    const key = quote(Buffer.from(first, 'latin1'));
+    await writeLine(`revision ${revision} deleted ${counted(count, 'key')}, starting with ${key}`);
+  }
+}
+
+/** Reads the backup twice, so that the values need not fit into memory. */
+async function copyKeys(client: Client, backup: EtcdBackup, prefix: string, before: number) {
+  if (before <= backup.compactRevision) {
+    throw commandError(`revision ${before - 1} is compacted in this snapshot; use an older one`);
+  }
+  const revisions = new StringMap<number>();
+  for (const { main, kv } of backup.changes(prefix)) {
+    if (main >= before) break;
+    if (kv.version > 0) revisions.set(kv.key, main);
+    else revisions.delete(kv.key);
+  }
+  if (revisions.size === 0) {
+    throw commandError('found no keys with this prefix; see --list-deletions and --before');
+  }
+  const counts = { written: 0, existing: 0, leased: 0 };
+  // The writers share one iterator, so each change goes to one of them.
+  const changes = backup.changes(prefix);
+  const write = async (): Promise<void> => {
+    for (const { main, kv } of changes) {
+      const { key, value, version, lease } = kv;
+      if (version === 0 || revisions.get(key) !== main) continue;
+      if (lease !== 0n) {
+        counts.leased++;
+        continue;
+      }
+      const { succeeded } = await client.call(KVService.Txn, {
+        compare: [{ key, targetUnion: { case: 'version', value: 0 } }],
+        success: [{ request: { case: 'requestPut', value: { key, value } } }],
+      });
+      counts[succeeded ? 'written' : 'existing']++;
+    }
+  };
+  await Promise.all(Array.from({ length: CONCURRENT_WRITES }, write));
+  await writeLine(
+    `Recovered ${counted(counts.written, 'key')}. ` +
+      `Skipped ${counts.existing} that existed, and ${counts.leased} with a lease.`,
+  );
+}
