@@ -178,7 +178,7 @@ export function raisedRevision(known: number, nowMs: number, logger: Logger): nu
  */
 export function restoreTimeMs(
   { revision, leases, ownTimelineIds }: MemberStatus,
-  backup: { readonly revision: number; readonly timelineId: bigint | undefined },
+  backup: Readonly<{ revision: number; timelineId: bigint | undefined; hasJobs: boolean }>,
   nowMs: number,
 ): number {
   const isOwn = ownTimelineIds.some((id) => id === backup.timelineId);
@@ -186,5 +186,9 @@ export function restoreTimeMs(
   // that, which must count as compacted.
   const needed = revision + leases + 2;
   if (!isOwn || backup.revision > revision || needed >= LONG_REVISION) return nowMs;
-  return EPOCH_MS + Math.ceil(needed / (MAX_WRITES_PER_SECOND / 1000));
+  const timeOf = (wanted: number) => EPOCH_MS + Math.ceil(wanted / (MAX_WRITES_PER_SECOND / 1000));
+  if (!backup.hasJobs) return timeOf(needed);
+  // Jobs recognize a restore by a large jump (`predatesRestore`). The jump must not overtake the
+  // clock, from which a later timeline may derive its revision.
+  return Math.min(nowMs, timeOf(Math.max(needed, backup.revision + FALLBACK_RAISE)));
 }

@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { raisedRevision } from '../../src/kv/timeline.js';
+import { raisedRevision, restoreTimeMs } from '../../src/kv/timeline.js';
 import { silentLogger } from '../../src/lib/logger.js';
+import { MemberStatus } from '../../src/rpc/generated/raftkv.status.js';
 
 const NOW = Date.UTC(2027, 0, 1);
 const raised = (known: number, nowMs: number) => raisedRevision(known, nowMs, silentLogger);
@@ -30,4 +31,17 @@ test('a clock that is behind raises the revision too, with a warning', () => {
     [1e9, 1e9, 1e9],
   );
   assert.equal(warnings.length, 3);
+});
+
+test('an own backup with jobs raises the revision by a billion, but not beyond the clock', () => {
+  const nowMs = Date.UTC(2027, 0);
+  const after = (revision: number) => {
+    const status = MemberStatus.decode(MemberStatus.encode({ revision, ownTimelineIds: [7n] }));
+    return raised(
+      revision,
+      restoreTimeMs(status, { revision, timelineId: 7n, hasJobs: true }, nowMs),
+    );
+  };
+  assert.equal(after(500), 1_000_000_500);
+  assert.equal(after(raised(0, nowMs - 60_000)), raised(0, nowMs));
 });

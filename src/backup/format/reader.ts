@@ -78,6 +78,9 @@ const BATCH_BYTES = 1024 * 1024;
 /** Roughly how many bytes the store needs per key, in addition to the key's name and value. */
 const RECORD_BYTES = 40;
 
+/** See src/coordination/recipes/job-state.ts. */
+const JOB_KEYS = '@raftkv/job/';
+
 export interface BackupReading {
   /** If true, a file is accepted even if the SHA-256 at its end is missing or wrong. */
   readonly skipHashCheck?: boolean;
@@ -129,6 +132,7 @@ export function inspectBackup(path: string, reading: BackupReading = {}) {
 export interface Census {
   readonly revision: number;
   readonly timelineId: bigint | undefined;
+  readonly hasJobs: boolean;
   readonly keys: number;
   readonly users: number;
   readonly isAuthEnabled: boolean;
@@ -232,6 +236,7 @@ export class EtcdBackup {
     /** The size of each key with its value, or 0 if the key is deleted. */
     const sizes = new StringMap<number>();
     let keys = 0;
+    let hasJobs = false;
     let dataBytes = 0;
     let memoryBytes = LEASE_MEMORY_BYTES * this.#count('lease');
     for (const page of this.file.pages('key')) {
@@ -239,6 +244,7 @@ export class EtcdBackup {
         const former = sizes.get(kv.key);
         const size = kv.version > 0 ? kv.key.length + kv.value.length + RECORD_BYTES : 0;
         sizes.set(kv.key, size);
+        hasJobs ||= kv.key.includes(JOB_KEYS);
         keys += Math.sign(size) - Math.sign(former ?? 0);
         dataBytes += size - (former ?? 0);
         memoryBytes += former === undefined ? memoryOfKey(kv) : OLDER_CHANGE_BYTES;
@@ -250,6 +256,7 @@ export class EtcdBackup {
     return {
       revision: this.revision,
       timelineId: this.origin()?.timelineId,
+      hasJobs,
       keys,
       users,
       isAuthEnabled: this.#isAuthEnabled(),
