@@ -49,6 +49,7 @@ const NIGHTLY = [
   'cluster/copied-directory.slow.test.ts',
   'cluster/waiting-replicas.slow.test.ts',
   'bench',
+  'embed/descriptors.slow.test.ts',
   'coordination/once.slow.test.ts',
   'cluster/replace.slow.test.ts',
 ];

@@ -198,7 +198,8 @@ async function measureSyncs(directory: string): Promise<number[]> {
     for (let write = 0; write < 20; write++) {
       const began = performance.now();
       await file.write(Buffer.alloc(4096));
-      await file.datasync();
+      // Yarn's Plug'n'Play does not implement `file.datasync`.
+      fs.fdatasyncSync(file.fd);
       times.push(performance.now() - began);
     }
     await file.close();

@@ -1,10 +1,45 @@
-import { closeSync, existsSync, fsyncSync, mkdirSync, openSync, readFileSync } from 'node:fs';
+import {
+  closeSync,
+  existsSync,
+  fsync,
+  fsyncSync,
+  mkdirSync,
+  openSync,
+  readFileSync,
+} from 'node:fs';
 import { type FileHandle, open, rename, rm, stat } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
+import { promisify } from 'node:util';
+import { asError } from './errors.js';
 
 export const IS_WINDOWS = process.platform === 'win32';
+
+/** Replaces `FileHandle.sync`, which Yarn's Plug'n'Play does not implement. */
+const syncDescriptor = (descriptor: number) => promisify(fsync)(descriptor);
+
+const DESCRIPTOR_WAIT_MS = 30_000;
+const DESCRIPTOR_RETRY_MS = 50;
+
+/**
+ * Repeats `attempt` while no file descriptor is free, for up to DESCRIPTOR_WAIT_MS. An embedded
+ * member shares its descriptors with the application. Unlike a failed sync, a failed open leaves
+ * the disk in a known state, so the member can treat it like a slow disk.
+ */
+export async function retryForDescriptor<T>(attempt: () => Promise<T>): Promise<T> {
+  for (let waitedMs = 0; ; waitedMs += DESCRIPTOR_RETRY_MS) {
+    try {
+      return await attempt();
+    } catch (thrown) {
+      // LevelDB's errors have no errno. The second text is that of musl.
+      const { message } = asError(asError(thrown).cause ?? thrown);
+      const isExhausted = /too many open files|no file descriptors|^ENFILE/i.test(message);
+      if (!isExhausted || waitedMs >= DESCRIPTOR_WAIT_MS) throw thrown;
+    }
+    await sleep(DESCRIPTOR_RETRY_MS);
+  }
+}
 
 /**
  * Makes the content of a file durable. For a directory, it makes new, renamed and removed entries
@@ -16,9 +51,9 @@ export const IS_WINDOWS = process.platform === 'win32';
  */
 export async function syncFile(path: string): Promise<void> {
   if (IS_WINDOWS && (await stat(path)).isDirectory()) return;
-  const file = await open(path, IS_WINDOWS ? 'r+' : 'r');
+  const file = await retryForDescriptor(() => open(path, IS_WINDOWS ? 'r+' : 'r'));
   try {
-    await file.sync();
+    await syncDescriptor(file.fd);
   } finally {
     await file.close();
   }
@@ -65,11 +100,11 @@ export async function replaceFile(
   write: (file: FileHandle, partialPath: string) => Promise<unknown>,
 ): Promise<void> {
   const partialPath = path + PARTIAL;
-  const file = await open(partialPath, 'w', 0o600);
+  const file = await retryForDescriptor(() => open(partialPath, 'w', 0o600));
   try {
     try {
       await write(file, partialPath);
-      await file.sync();
+      await syncDescriptor(file.fd);
     } finally {
       await file.close();
     }

@@ -1,6 +1,7 @@
 import { exponentialBounds, Histogram } from '../../lib/histogram.js';
 import type { MemberContext } from '../context.js';
 import { MemberError } from '../errors.js';
+import { unlessOutOfDescriptors } from '../maintenance/periodic.js';
 import type { DiskSpace } from '../space/disk-space.js';
 import type { Applier } from './applier.js';
 
@@ -56,14 +57,15 @@ export class Flusher {
 
   /** Runs until the member stops. */
   async run(): Promise<void> {
-    const { clock, tuning, consensus, kv } = this.context;
+    const { clock, logger, tuning, consensus, kv } = this.context;
     const { flushIntervalMs = FLUSH_INTERVAL_MS } = tuning;
     let flushedAt = clock.now();
     let measuredAt = -Infinity;
     let hasHistoryLeft = false;
     while (!consensus.isStopped) {
       if (clock.now() - measuredAt >= MEASURE_INTERVAL_MS) {
-        await this.disk.measure();
+        const isMeasured = await unlessOutOfDescriptors(this.disk.measure());
+        if (!isMeasured) logger.warn({}, 'the process has run out of file descriptors');
         measuredAt = clock.now();
       }
       await clock.sleep(hasHistoryLeft ? COMPACTION_POLL_MS : FLUSH_POLL_MS);

@@ -1,3 +1,4 @@
+import { errorCode } from '../../storage/files.js';
 import type { Applier } from '../apply/applier.js';
 import type { MemberContext } from '../context.js';
 
@@ -15,6 +16,17 @@ export async function runMaintenance(
 ): Promise<void> {
   while (!consensus.isStopped) {
     await clock.sleep(MAINTENANCE_POLL_MS);
-    if (!consensus.isStopped && !applier.isInstalling) await step();
+    if (!consensus.isStopped && !applier.isInstalling) await unlessOutOfDescriptors(step());
+  }
+}
+
+/** Resolves to false if a periodic step found no free file descriptor. Its next run tries again. */
+export async function unlessOutOfDescriptors(step: Promise<void>): Promise<boolean> {
+  try {
+    await step;
+    return true;
+  } catch (thrown) {
+    if (['EMFILE', 'ENFILE'].includes(errorCode(thrown) ?? '')) return false;
+    throw thrown;
   }
 }

@@ -1,7 +1,7 @@
 import { statSync } from 'node:fs';
 import type { ClassicLevel } from 'classic-level';
 import { asError, RaftkvError } from '../../lib/errors.js';
-import { syncFile } from '../../lib/files.js';
+import { retryForDescriptor, syncFile } from '../../lib/files.js';
 import { Histogram } from '../../lib/histogram.js';
 import { StorageError } from '../../raft/errors.js';
 import type { BatchOperation, Database, DatabaseView, ScanRange } from '../disk.js';
@@ -190,7 +190,10 @@ export class LevelDatabase implements Database {
       else batch.put(key, value);
     }
     if (this.preallocation?.use(batchBytes)) await this.preallocation.extend();
-    await batch.write({ sync: this.isSynced });
+    // `write` would discard the batch if LevelDB cannot open its next log. `_write` keeps it.
+    const native = batch as typeof batch & { _write(options: object): Promise<void> };
+    await retryForDescriptor(() => native._write({ sync: this.isSynced }));
+    await batch.close();
     this.onWritten?.(batchBytes);
   }
 

@@ -2,7 +2,7 @@ import { randomInt } from 'node:crypto';
 import { mkdir, readdir, readFile, rm, stat } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { Level } from 'level';
-import { makeDirectory, replaceFile, syncFile } from '../../lib/files.js';
+import { makeDirectory, replaceFile, retryForDescriptor, syncFile } from '../../lib/files.js';
 import { exponentialBounds, Histogram } from '../../lib/histogram.js';
 import { type Database, type Disk, isRaftDatabase, type UnreadableEnd } from '../disk.js';
 import { exists, freeBytesAt, namesIn, nullIfMissing } from '../files.js';
@@ -145,7 +145,7 @@ export class LevelDisk implements Disk {
         writeBufferSize: Math.floor(this.bufferScale * bufferBytes),
         createIfMissing: create,
       });
-      await level.open();
+      await retryForDescriptor(() => level.open());
       // In Node.js, `Level` is the class from the package `classic-level`.
       return level as BufferLevel;
     };
@@ -192,7 +192,8 @@ export class LevelDisk implements Disk {
 
   remove(name: string): Promise<void> {
     // Retry, because on Windows a virus scanner may have one of the files open.
-    return rm(this.describeLocation(name), { recursive: true, force: true, maxRetries: 5 });
+    const options = { recursive: true, force: true, maxRetries: 5 };
+    return retryForDescriptor(() => rm(this.describeLocation(name), options));
   }
 
   /** Frees a few disk blocks by removing the files in which LevelDB logs diagnostic messages. */

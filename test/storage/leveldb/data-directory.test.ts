@@ -1,10 +1,11 @@
 import assert from 'node:assert/strict';
-import { type FileHandle, mkdir, open, stat, symlink, writeFile } from 'node:fs/promises';
+import { mkdir, stat, symlink, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { test, type TestContext } from 'node:test';
+import { test } from 'node:test';
 import { LevelDisk, openDataDirectory } from '../../../src/storage/leveldb/level-disk.js';
 import { assertMode, needs } from '../../systems.js';
 import { temporaryDirectory } from '../fixtures.js';
+import { recordSyncs } from './syncs.js';
 
 test('creates a data directory and its parents for the owner only', async (t) => {
   const path = join(await temporaryDirectory(t), 'a', 'b');
@@ -17,27 +18,12 @@ test('creates a data directory and its parents for the owner only', async (t) =>
   await directory.close();
 });
 
-/** Collects the inodes of the files that are synced without blocking the event loop. */
-async function recordSyncs(t: TestContext): Promise<number[]> {
-  const handle = await open(process.execPath, 'r');
-  await handle.close();
-  const synced: number[] = [];
-  t.mock.method(
-    Object.getPrototypeOf(handle) as FileHandle,
-    'sync',
-    async function (this: FileHandle) {
-      synced.push((await this.stat()).ino);
-    },
-  );
-  return synced;
-}
-
 test(
   'syncs the names that a killed process has left, before anything relies on them',
   needs('syncs of directories'),
   async (t) => {
     const path = await temporaryDirectory(t);
-    const synced = await recordSyncs(t);
+    const synced = recordSyncs(t);
     await (await openDataDirectory(path)).close();
     assert.ok(synced.includes((await stat(path)).ino));
   },
@@ -48,7 +34,7 @@ test(
   needs('syncs of directories'),
   async (t) => {
     const path = await temporaryDirectory(t);
-    const synced = await recordSyncs(t);
+    const synced = recordSyncs(t);
     await (await new LevelDisk(path).open('raft-1', { create: true })).close();
     assert.deepEqual(synced, [(await stat(path)).ino]);
   },

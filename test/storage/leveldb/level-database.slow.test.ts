@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { type FileHandle, open, utimes, writeFile } from 'node:fs/promises';
+import { utimes, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { test, type TestContext } from 'node:test';
 import { ClassicLevel } from 'classic-level';
@@ -11,6 +11,7 @@ import { KvStoreOnDisk } from '../../../src/storage/kv-store.js';
 import { LevelDatabase, storageFailure } from '../../../src/storage/leveldb/level-database.js';
 import { openDataDirectory } from '../../../src/storage/leveldb/level-disk.js';
 import { put, temporaryDirectory } from '../fixtures.js';
+import { recordSyncs } from './syncs.js';
 
 const MIB = 1024 * 1024;
 
@@ -59,18 +60,16 @@ test('adds few large values to a batch in several turns of the event loop', asyn
 test('syncs the name of a new file, even if the directory has the same time as at its last sync', async (t) => {
   const { path, level } = await newLevel(t);
   const database = new LevelDatabase(level);
-  const handle = await open(path);
-  await handle.close();
   // The syncs of LevelDB itself do not pass here.
-  const syncs = t.mock.method(Object.getPrototypeOf(handle) as FileHandle, 'sync').mock;
+  const syncs = recordSyncs(t);
   t.mock.timers.enable({ apis: ['Date'], now: 1_000_000 });
   const syncsOfWrite = async (newFile?: string) => {
     if (newFile) {
       await writeFile(join(path, newFile), '').then(() => utimes(path, new Date(), new Date()));
     }
-    syncs.resetCalls();
+    syncs.length = 0;
     await database.write([put('a', '1')]);
-    return syncs.callCount();
+    return syncs.length;
   };
   assert.deepEqual([await syncsOfWrite('first'), await syncsOfWrite('in the same tick')], [1, 1]);
   t.mock.timers.tick(1_000);
