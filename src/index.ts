@@ -6,23 +6,11 @@
  */
 export { startNode } from './embed/embedded-node.js';
 export type { ClusterOptions, NodeOptions } from './embed/node-options.js';
-export type {
-  AsUser,
-  EmbeddedNode,
-  NodeEvents,
-  ReadyOptions,
-  RepairOptions,
-} from './embed/embedded-node.js';
-export type {
-  LeaderChange,
-  MembershipChange,
-  NodeStatus,
-  RepairPlan,
-} from './embed/status.js';
+export type { AsUser, EmbeddedNode, NodeEvents } from './embed/embedded-node.js';
+export type { NodeStatus } from './embed/status.js';
 export { NodeError, type NodeErrorCode } from './embed/errors.js';
 export { ConfigError } from './config/errors.js';
 export { RaftkvError } from './lib/errors.js';
 export { ClientError, type ClientErrorCode } from './client/errors.js';
 export type { ClientErrorReason } from './client/reasons.js';
-export { MemberError, type MemberErrorCode } from './member/errors.js';
 export * from './coordination/index.js';

@@ -3,7 +3,6 @@
 import { readFileSync, writeFileSync } from 'node:fs';
 import process from 'node:process';
 import { createPatch } from 'diff';
-import { tsImport } from 'tsx/esm/api';
 import { Application, Comment, Converter, ReflectionKind as Kind } from 'typedoc';
 
 const ETCD_MODULE = 'raftkv/etcd';
@@ -23,13 +22,11 @@ const ETCD_API = '[etcd API](https://etcd.io/docs/latest/learning/api/)';
 /** Longer unions get a line for each alternative. */
 const MAX_COLUMNS = 100;
 
-export async function load(app) {
-  const { options } = await tsImport('../src/config/options.ts', import.meta.url);
+export function load(app) {
   app.converter.on(Converter.EVENT_CREATE_SIGNATURE, keepWrittenTypes);
   app.converter.on(Converter.EVENT_CREATE_DECLARATION, describeGenerated);
   app.converter.on(Converter.EVENT_RESOLVE_BEGIN, ({ project }) => {
     removeGeneratedValues(project);
-    describeServerOptions(project, options);
   });
   app.on(Application.EVENT_VALIDATE_PROJECT, ({ children }) => {
     const etcd = children.filter(({ name }) => name === ETCD_MODULE);
@@ -69,16 +66,6 @@ function removeGeneratedValues(project) {
   for (const { children } of project.getReflectionsByKind(Kind.Namespace)) {
     const values = children.filter((child) => child.kindOf(Kind.Variable | Kind.Reference));
     for (const value of values) project.removeReflection(value);
-  }
-}
-
-/** Most options of startNode are server options, which have a help text. */
-function describeServerOptions(project, options) {
-  for (const property of project.getChildByName(['raftkv', 'NodeOptions']).children) {
-    const option = options[property.name];
-    if (option === undefined || property.comment?.summary.length > 0) continue;
-    const fallback = option.defaultText ? ` Default: ${option.defaultText}.` : '';
-    property.comment = commentOf(`${option.help}${fallback} Flag: --${option.flag}.`);
   }
 }
 

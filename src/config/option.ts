@@ -31,10 +31,7 @@ export interface Definition {
   readonly help: string;
 }
 
-/**
- * Maps the key of each option to its definition. The key is also the name of the option in
- * `startNode`.
- */
+/** Maps the key of each option to its definition. */
 export type Definitions = Readonly<Record<string, Definition>>;
 
 /** The unparsed value of an option, and the place where it was given. */

@@ -2,34 +2,27 @@ import { EventEmitter } from 'node:events';
 import { resolve } from 'node:path';
 import { ClusterClient, type ClusterClientOptions } from '../client/cluster-client.js';
 import { toClientError } from '../client/errors.js';
-import { executeRepair, planRepair } from '../client/repair.js';
 import { ConfigError } from '../config/errors.js';
 import { COORDINATOR, type CoordinatorOptions } from '../coordination/context.js';
 import { type Coordinator, createCoordinator } from '../coordination/coordinator.js';
+import type { Call } from '../coordination/types.js';
 import { BootClock } from '../lib/clock.js';
 import { CLOSE_MARGIN_MS } from '../lib/limits.js';
 import { LOGGER, type Logger, toLogger } from '../lib/logger.js';
 import { onAbort } from '../lib/on-abort.js';
-import { is, optionsCheck, rule, type Rules } from '../lib/options.js';
-import { NodeError, type PackedError, unpackError } from './errors.js';
+import { is, isObject, optionsCheck, rule, type Rules } from '../lib/options.js';
+import { NodeError } from './errors.js';
 import { LinkChannel } from './link-channel.js';
 import { MemberLink } from './member-link.js';
-import { nodeConfig, type NodeOptions } from './node-options.js';
-import { METRICS, TRANSFER_LEADERSHIP } from './protocol.js';
+import { nodeConfig, type NodeOptions, toSharedOptions } from './node-options.js';
+import { METRICS } from './protocol.js';
 import { shareNode } from './shared-nodes.js';
-import type { LeaderChange, MembershipChange, NodeStatus, RepairPlan } from './status.js';
+import type { NodeStatus } from './status.js';
 import { temporaryDirectory } from './temporary-directory.js';
 import { warningLogger } from './warning-logger.js';
 
 /** The events of an embedded node. */
 export interface NodeEvents {
-  /**
-   * The leader or the term has changed, or there is no leader. If the application's event loop was
-   * blocked, the listener may see only the last of several changes.
-   */
-  leader: [change: LeaderChange];
-  /** A self-managed cluster has added, promoted, demoted or removed a member. */
-  membership: [change: MembershipChange];
   /**
    * The member has stopped after an error, such as a failed disk, or its thread has crashed. The
    * error has the code NODE_FAILED and a `cause`. Close the node.
@@ -47,26 +40,9 @@ export interface AsUser {
   readonly user?: string;
 }
 
-/** The options of {@link EmbeddedNode.ready}. */
-export interface ReadyOptions {
-  /** How long to wait, in milliseconds. Default: 30 seconds. */
-  readonly timeoutMs?: number | undefined;
-  /** Cancels the wait. `ready` then rejects with the reason of the signal. */
-  readonly signal?: AbortSignal | undefined;
-}
-
-/** The options of {@link EmbeddedNode.repair}. */
-export interface RepairOptions {
-  /**
-   * Decides whether to repair, for example by showing the plan to an operator. Required, because a
-   * repair can lose acknowledged writes.
-   */
-  readonly confirm: (plan: RepairPlan) => boolean | Promise<boolean>;
-}
-
 const checkOptions = optionsCheck((problem) => new ConfigError(problem));
 
-const READY: Rules<ReadyOptions> = { timeoutMs: is.number, signal: is.signal };
+const READY: Rules<Call> = { timeoutMs: is.number, signal: is.signal };
 
 const USER = is.defined(
   rule(
@@ -74,6 +50,12 @@ const USER = is.defined(
     (value) => typeof value === 'string' && value !== '',
   ),
 );
+
+/** Without an error, a listener of such an event would silently never be called. */
+const REMOVED_EVENTS = new Map([
+  ['leader', 'to select one process for some work, use coordinator.lead'],
+  ['membership', 'read node.status().members, or the log'],
+]);
 
 const READY_TIMEOUT_MS = 30_000;
 const METRICS_TIMEOUT_MS = 5_000;
@@ -97,7 +79,6 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
   readonly #stopped: AbortController;
   /** Maps each open client to the coordinator that owns it, or to null if it has no coordinator. */
   readonly #open = new Map<ClusterClient, Coordinator | null>();
-  #leader: LeaderChange;
   #closing: Promise<void> | null = null;
 
   /** @internal */
@@ -112,12 +93,11 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
     this.#link = link;
     this.#stopTimeoutMs = shutdownGraceMs + CLOSE_MARGIN_MS;
     this.#stopped = stopped;
-    this.#leader = toLeaderChange(link.state.status);
-    // Emit events in a separate event loop turn, so that an error thrown by a listener cannot
-    // affect a call in progress.
-    link.on('change', () => this.#onChange());
-    link.on('membership', (change) => setImmediate(() => this.emit('membership', change)));
     link.on('failed', (error) => this.#onFailed(error));
+    (this as EventEmitter).on('newListener', (event: string) => {
+      const advice = REMOVED_EVENTS.get(event);
+      if (advice) throw new ConfigError(`the event ${event} was removed; ${advice}`);
+    });
   }
 
   /** The name of the member. */
@@ -147,11 +127,12 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
   }
 
   /**
-   * Resolves when there is a leader and this member has caught up with it.
+   * Resolves when there is a leader and this member has caught up with it. The default of
+   * `timeoutMs` is 30 seconds.
    * @throws NodeError NODE_NOT_READY, NODE_CLOSED or NODE_FAILED; ConfigError for an unknown
    *   option; or the reason of the signal
    */
-  async ready(options: ReadyOptions = {}): Promise<void> {
+  async ready(options: Call = {}): Promise<void> {
     checkOptions('ready', options, READY);
     const { timeoutMs = READY_TIMEOUT_MS, signal } = options;
     const ended = new AbortController();
@@ -223,49 +204,16 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
    * @throws NodeError NODE_CLOSED or NODE_FAILED; ClientError while another process takes the
    *   member over, or if the member does not answer within 5 seconds
    */
-  metrics(): Promise<string> {
-    return this.#ask(METRICS, '', METRICS_TIMEOUT_MS);
-  }
-
-  /**
-   * Transfers the leadership and resolves when this member is not the leader any more.
-   * @param target the id or name of the member that should become the leader. Default: the member
-   *   with the most complete log
-   * @throws MemberError MEMBER_NOT_LEADER, MEMBER_BAD_TRANSFEREE or MEMBER_TIMEOUT; NodeError
-   *   NODE_CLOSED or NODE_FAILED; ClientError while another process takes the member over
-   */
-  async transferLeadership(target = ''): Promise<void> {
-    const response = await this.#ask(TRANSFER_LEADERSHIP, target, Infinity);
-    const failure = JSON.parse(response) as PackedError | null;
-    if (failure !== null) throw unpackError(failure);
-  }
-
-  /**
-   * Repairs a cluster that has lost its majority permanently, as `raftkv repair` does. This member
-   * forms a new cluster from the data that it has. Call this method only when an operator has
-   * decided to repair the cluster. The repair loses any writes that reached only the unreachable
-   * voters, and those voters may merely be partitioned rather than lost.
-   *
-   * @returns true if `confirm` agreed, in which case the repair is done and the node is ready
-   * @throws NodeError NODE_CANNOT_REPAIR if there is a leader, if a majority of the voters answer,
-   *   or if another member has newer data or is running a repair. This method can also throw a
-   *   ClientError or any error of {@link ready}.
-   */
-  async repair(options: RepairOptions): Promise<boolean> {
-    const { confirm } = options;
-    checkOptions('repair', { ...options, confirm }, { confirm: is.defined(is.function) });
-    const client = this.client();
+  async metrics(): Promise<string> {
+    const { signal } = this.#stopped;
+    const channel = new LinkChannel(this.#link, { endpoint: this.name, clock: this.#clock });
+    const call = { path: METRICS, timeoutMs: METRICS_TIMEOUT_MS, signal };
     try {
-      const plan = await planRepair(client, {});
-      const { refusal, revision, missing, survivors } = plan;
-      if (refusal !== '') throw new NodeError('NODE_CANNOT_REPAIR', refusal);
-      if (!(await confirm({ revision, missing, survivors }))) return false;
-      await executeRepair(client, {}, plan);
-    } finally {
-      client.close();
+      return (await channel.unary(call, Buffer.alloc(0))).toString();
+    } catch (thrown) {
+      signal.throwIfAborted();
+      throw toClientError(thrown, this.name);
     }
-    await this.ready();
-    return true;
   }
 
   /**
@@ -285,30 +233,11 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
     return this.close();
   }
 
-  /** Calls one of the member's internal methods, which are not offered to network clients. */
-  async #ask(path: string, request: string, timeoutMs: number): Promise<string> {
-    const { signal } = this.#stopped;
-    const channel = new LinkChannel(this.#link, { endpoint: this.name, clock: this.#clock });
-    try {
-      return (await channel.unary({ path, timeoutMs, signal }, Buffer.from(request))).toString();
-    } catch (thrown) {
-      signal.throwIfAborted();
-      throw toClientError(thrown, this.name, path !== METRICS);
-    }
-  }
-
-  #onChange(): void {
-    const known = this.#leader;
-    const now = toLeaderChange(this.status());
-    this.#leader = now;
-    const hasChanged = now.id !== known.id || (now.id !== null && now.term !== known.term);
-    if (hasChanged && !this.#stopped.signal.aborted) setImmediate(() => this.emit('leader', now));
-  }
-
   #onFailed(cause: Error): void {
     const message = `member ${this.name} has stopped: ${cause.message}`;
     const failure = new NodeError('NODE_FAILED', message, { cause });
     this.#stopped.abort(failure);
+    // Emit in a separate turn, so that a listener that throws cannot affect a call in progress.
     setImmediate(() => this.emit('failed', failure));
   }
 
@@ -352,10 +281,6 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
   }
 }
 
-function toLeaderChange({ id, leader, term }: NodeStatus): LeaderChange {
-  return { id: leader, isSelf: leader === id, term };
-}
-
 /**
  * Starts a member of a cluster in a worker thread. Resolves when the member is running, which may
  * be before the cluster has a leader: see {@link EmbeddedNode.ready}. With the option `cluster`,
@@ -380,9 +305,13 @@ function toLeaderChange({ id, leader, term }: NodeStatus): LeaderChange {
  *   reason of `signal`
  */
 export async function startNode(options: NodeOptions): Promise<EmbeddedNode> {
-  const { logger: output = warningLogger(), signal, ...given } = options;
+  if (!isObject(options)) {
+    throw new ConfigError("startNode needs options, such as { dataDir: './data' }");
+  }
+  const { logger: output = warningLogger(), signal, ...others } = options;
   checkOptions('startNode', { logger: output, signal }, { logger: LOGGER, signal: is.signal });
   const logger = toLogger(output);
+  const given = toSharedOptions(others);
   const { config } = nodeConfig(given);
   signal?.throwIfAborted();
   const isTemporary = given.dataDir === undefined;

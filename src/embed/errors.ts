@@ -1,6 +1,5 @@
 import { ConfigError } from '../config/errors.js';
 import { asError, RaftkvError } from '../lib/errors.js';
-import { MemberError } from '../member/errors.js';
 
 /**
  * The codes of {@link NodeError}.
@@ -11,10 +10,8 @@ import { MemberError } from '../member/errors.js';
  * | NODE_CLOSED        | the node was closed, or its start was canceled                        |
  * | NODE_FAILED        | the member has stopped after an error, such as a failed disk          |
  * | NODE_CLOSE_TIMEOUT | the member did not stop in time; its data directory stays locked      |
- * | NODE_CANNOT_REPAIR | the repair was refused, for example because a majority is reachable   |
  */
-export type NodeErrorCode =
-  'NODE_NOT_READY' | 'NODE_CLOSED' | 'NODE_FAILED' | 'NODE_CLOSE_TIMEOUT' | 'NODE_CANNOT_REPAIR';
+export type NodeErrorCode = 'NODE_NOT_READY' | 'NODE_CLOSED' | 'NODE_FAILED' | 'NODE_CLOSE_TIMEOUT';
 
 /** An error of an embedded member. Calls to the member can also fail with a ClientError. */
 export class NodeError extends RaftkvError {
@@ -72,7 +69,7 @@ export function packError(thrown: unknown, causes = MAX_CAUSES): PackedError {
 export function unpackError(packed: PackedError): Error {
   const { name, message, stack, isRaftkvError, properties, cause } = packed;
   const error = new Error(message, cause && { cause: unpackError(cause) });
-  const exported = { ConfigError, MemberError, NodeError }[name];
+  const exported = { ConfigError, NodeError }[name];
   if (isRaftkvError) Object.setPrototypeOf(error, (exported ?? RaftkvError).prototype);
   Object.defineProperty(error, 'name', { value: name, writable: true, configurable: true });
   return Object.assign(error, properties, { stack });

@@ -11,7 +11,6 @@ import { MemberThread } from './member-thread.js';
 import type { MemberPlan } from './node-options.js';
 import { type MemberState, NO_CALL, STATE_INTERVAL_MS } from './protocol.js';
 import { requireSameMember } from './shared-nodes.js';
-import type { MembershipChange } from './status.js';
 
 /** The delay between connection attempts. */
 const RETRY_MS = 10;
@@ -26,7 +25,6 @@ const NOT_STARTED = 'the member has stopped, and no process has started it again
 interface LinkEvents {
   /** `state`, `connection` or `isOver` may have changed. */
   change: [];
-  membership: [change: MembershipChange];
   failed: [error: Error];
 }
 
@@ -216,9 +214,6 @@ export class MemberLink extends EventEmitter<LinkEvents> implements Link {
         this.#isStarting = false;
         this.obstacle = undefined;
         this.emit('change');
-        break;
-      case 'membership':
-        this.emit('membership', notice.change);
         break;
       case 'failed':
         this.#fail(unpackError(notice.error));

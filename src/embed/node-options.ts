@@ -1,16 +1,16 @@
 import { type GivenByProgram, programConfig } from '../config/config.js';
 import { ConfigError } from '../config/errors.js';
 import { didYouMean } from '../config/names.js';
-import { type OptionKey, optionKeys, type OptionValues } from '../config/options.js';
+import { type OptionKey, optionList } from '../config/options.js';
 import type { LoadedConfig } from '../config/server-config.js';
-import type { HostPort } from '../config/urls.js';
 import type { ConsoleLogger, Logger } from '../lib/logger.js';
+import { is, problemWith } from '../lib/options.js';
 
 /**
  * Options of `raftkv server` that startNode does not accept, because they apply only to the
  * standalone program or have another name or form in NodeOptions.
  */
-const OMITTED = [
+const OMITTED: readonly OptionKey[] = [
   'logLevel',
   'logFormat',
   'logOutputs',
@@ -24,26 +24,18 @@ const OMITTED = [
   'voters',
   'zone',
   'allowBootstrap',
-] as const;
+];
 
-type OmittedOption = (typeof OMITTED)[number];
+/** Options of `raftkv server` that are at the top level of NodeOptions under the same name. */
+const TOP_LEVEL = ['name', 'dataDir', 'listenPeerUrls', 'listenClientUrls'];
+const OWN_NAMES = [...TOP_LEVEL, 'cluster', 'initialCluster', 'advertisePeerUrls', 'server'];
 
-/** The type that an application passes for an option whose parsed type is `T`. */
-type Written<T> = T extends readonly HostPort[]
-  ? readonly string[]
-  : T extends ConfigError | null
-    ? never
-    : T extends string | number | boolean | readonly string[]
-      ? T
-      : string;
-
-/**
- * The options of `raftkv server`, with their names in camel case. They are described in
- * config/README.md. Durations are in milliseconds.
- */
-type ServerOptions = {
-  readonly [Key in Exclude<OptionKey, OmittedOption>]?: Written<OptionValues[Key]>;
-};
+/** Maps the names that `NodeOptions.server` accepts to the keys of their options. */
+const SERVER_KEYS = new Map(
+  optionList
+    .filter(({ key }) => !OMITTED.includes(key) && !TOP_LEVEL.includes(key))
+    .map(({ flag, key }) => [flag, key]),
+);
 
 /**
  * The options for a cluster that adds and removes its members automatically
@@ -59,7 +51,7 @@ export interface ClusterOptions {
   /**
    * A secret of at least 32 random characters. The replicas use it to authenticate each other and
    * to encrypt their traffic. To rotate the secret, add the new one as a second line of this
-   * string. You can omit this option if the node has `peerSecretFile`, has peer certificates, or
+   * string. You can omit this option if the node has `peer-secret-file` or peer certificates, or
    * listens only on loopback. Otherwise it is required.
    */
   readonly secret?: string | undefined;
@@ -82,7 +74,7 @@ export interface ClusterOptions {
 /**
  * The options of startNode. Except for the URLs, they have the same defaults as in `raftkv server`.
  */
-export interface NodeOptions extends ServerOptions {
+export interface NodeOptions {
   /**
    * The name of the member. The name must appear in `initialCluster`, if that option is set. With
    * the `cluster` option, the default is the host name, followed by the peer port unless the port
@@ -126,12 +118,19 @@ export interface NodeOptions extends ServerOptions {
   readonly logger?: Logger | ConsoleLogger;
   /** Aborting this signal cancels the start, or closes the node if it has already started. */
   readonly signal?: AbortSignal;
+  /**
+   * Other options of `raftkv server`, named as in its configuration file (config/README.md):
+   * `{ 'backup-dir': '/backups', 'backup-interval': '1h' }`. A duration can also be a number of
+   * milliseconds. An unknown name is an error.
+   */
+  readonly server?: Record<string, string | number | boolean | readonly string[] | undefined>;
 }
 
 /**
  * The options that decide how the member runs. All nodes that share a member must agree on them.
+ * The options of `server` are at the top level here, under their keys.
  */
-export type SharedNodeOptions = Omit<NodeOptions, 'logger' | 'signal'>;
+export type SharedNodeOptions = Omit<NodeOptions, 'logger' | 'signal' | 'server'> & GivenByProgram;
 
 /** Describes the member that a node wants to start or connect to. */
 export interface MemberPlan {
@@ -150,11 +149,10 @@ const LONE_PEER_URL = 'http://localhost:2380';
 /** @throws ConfigError */
 export function nodeConfig(options: SharedNodeOptions): LoadedConfig {
   const { name, initialCluster, advertisePeerUrls, cluster, ...others } = options;
-  requireKnown(others);
   // Without `dataDir` the data is temporary, and a Raft log in `walDir` would remain after the data
   // has been deleted.
   if (others.walDir !== undefined && others.dataDir === undefined) {
-    throw new ConfigError('walDir needs dataDir; set dataDir too, or remove walDir');
+    throw new ConfigError('server.wal-dir needs dataDir; set dataDir too, or remove wal-dir');
   }
   if (cluster !== undefined) {
     const urls = { initialAdvertisePeerUrls: advertisePeerUrls, listenClientUrls: [] };
@@ -173,13 +171,32 @@ export function nodeConfig(options: SharedNodeOptions): LoadedConfig {
   return programConfig({ ...urls, ...others, name, initialCluster }, optionName);
 }
 
-/** @throws ConfigError */
-function requireKnown(options: object): void {
-  const known: string[] = optionKeys.filter((key) => !OMITTED.includes(key as OmittedOption));
-  const unknown = Object.keys(options).find((key) => !known.includes(key));
-  if (unknown === undefined) return;
-  const hint = didYouMean(optionName(unknown as OptionKey), [...known, ...Object.values(NAMES)]);
-  throw new ConfigError(`${unknown} is not an option of startNode${hint}`);
+/** @throws ConfigError if an option is unknown, or in the wrong place */
+export function toSharedOptions({ server = {}, ...given }: NodeOptions): SharedNodeOptions {
+  const problem = problemWith('option server of startNode', server, is.object);
+  if (problem !== null) throw new ConfigError(problem);
+  const unknown = Object.keys(given).find((name) => !OWN_NAMES.includes(name));
+  if (unknown !== undefined) throw unknownOption('', unknown);
+  const entries = Object.entries(server).map(([flag, value]) => {
+    const key = SERVER_KEYS.get(flag);
+    if (key === undefined) throw unknownOption('server.', flag);
+    return [key, value] as const;
+  });
+  return { ...given, ...Object.fromEntries(entries) };
+}
+
+function unknownOption(prefix: string, name: string): ConfigError {
+  const meant = optionList.find(({ key, flag }) => key === name || flag === name);
+  const known = [
+    ...OWN_NAMES,
+    ...Object.values(NAMES),
+    ...[...SERVER_KEYS.values()].map(optionName),
+  ];
+  const hint =
+    meant && SERVER_KEYS.has(meant.flag)
+      ? `; it has moved to server: { '${meant.flag}': ... }`
+      : didYouMean(meant ? optionName(meant.key) : prefix + name, known);
+  return new ConfigError(`${prefix}${name} is not an option of startNode${hint}`);
 }
 
 function replicaConfig(cluster: ClusterOptions, given: GivenByProgram): LoadedConfig {
@@ -216,6 +233,8 @@ const NAMES: Partial<Record<OptionKey, string>> = {
   allowBootstrap: 'cluster.allowBootstrap',
 };
 
-function optionName(key: OptionKey): string {
-  return NAMES[key] ?? key;
+/** The name under which an application knows a property of SharedNodeOptions. */
+export function optionName(key: string): string {
+  const [flag] = [...SERVER_KEYS].find(([, other]) => other === key) ?? [];
+  return flag === undefined ? (NAMES[key as OptionKey] ?? key) : `server.${flag}`;
 }

@@ -2,7 +2,7 @@
 import type { CallStatus } from '../rpc/handlers.js';
 import type { PackedError } from './errors.js';
 import type { MemberPlan, SharedNodeOptions } from './node-options.js';
-import type { MembershipChange, NodeStatus } from './status.js';
+import type { NodeStatus } from './status.js';
 
 /**
  * Increment this with each incompatible change to this file or frames.ts. The version is needed
@@ -20,14 +20,7 @@ export const STATE_INTERVAL_MS = 1_000;
 /** The call id that is used in frames that do not belong to any call. */
 export const NO_CALL = 0;
 
-/**
- * A unary method that only nodes can call. The request is the id or name of the new leader in
- * UTF-8, or is empty to let the member choose. The response is JSON: null on success, or a
- * PackedError on failure.
- */
-export const TRANSFER_LEADERSHIP = '/raftkv.Node/TransferLeadership';
-
-/** Another method that only nodes can call. It takes an empty request and returns metrics text. */
+/** A method that only nodes can call. It takes an empty request and returns metrics text. */
 export const METRICS = '/raftkv.Node/Metrics';
 
 /** The head of a frame that starts a call. For a unary call, the frame's body is the request. */
@@ -68,7 +61,6 @@ export type MemberHead =
     }
   /** The first `state` means that the member accepts calls. */
   | { readonly kind: 'state'; readonly state: MemberState }
-  | { readonly kind: 'membership'; readonly change: MembershipChange }
   /** Ends a stream, or reports the failure of a unary call. */
   | { readonly kind: 'end'; readonly status: CallStatus | null }
   | { readonly kind: 'stopping' }

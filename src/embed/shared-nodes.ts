@@ -1,7 +1,7 @@
 import { unlessAborted } from '../client/errors.js';
 import { ConfigError } from '../config/errors.js';
 import { isObject } from '../lib/options.js';
-import type { MemberPlan, SharedNodeOptions } from './node-options.js';
+import { type MemberPlan, optionName, type SharedNodeOptions } from './node-options.js';
 import { PROTOCOL_VERSION } from './protocol.js';
 
 interface SharedNode<Node> {
@@ -76,7 +76,8 @@ export function requireSameMember(
     const [ours, theirs] = [here, there].map((values) => values.get(key) ?? 'not set');
     // Do not compare `dataDir`, because two different paths can name the same directory.
     if (ours === theirs || key === 'dataDir') continue;
-    differences.push(SECRET.test(key) ? key : `${key} (${ours} here, ${theirs} there)`);
+    const name = optionName(key);
+    differences.push(SECRET.test(key) ? name : `${name} (${ours} here, ${theirs} there)`);
   }
   if (differences.length === 0) return;
   throw new ConfigError(

@@ -95,7 +95,6 @@ export async function prepareMember(
       peerClient: transport,
       logger,
       requireMemory: requireHeapFor,
-      onMembershipChange: startup.onMembershipChange,
     },
     async attach(member, handshake) {
       attached = { member, handshake };

@@ -1,6 +1,5 @@
 import type { ReplicaOptions } from '../config/self-management.js';
 import type { Resources } from '../lib/resources.js';
-import type { MembershipChange } from '../member/environment.js';
 import type { Setup } from './keys.js';
 import type { PeerNetwork } from './network.js';
 import type { Waiting } from './waiting.js';
@@ -11,8 +10,6 @@ export interface ServerHooks {
    * serve requests any more.
    */
   readonly onFailure: (error: Error) => void;
-  /** Called after each change that a self-managed cluster makes automatically. Must not throw. */
-  readonly onMembershipChange?: ((change: MembershipChange) => void) | undefined;
   /** Called when a starting member has read its certificates, private keys and secrets. */
   readonly onKeysRead?: () => void;
   /** Cancels the start. Ignored once `startServer` has resolved. */

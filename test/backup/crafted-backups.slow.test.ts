@@ -45,8 +45,7 @@ const start = () =>
   startNode({
     name: 'alone',
     dataDir,
-    initialClusterToken: 'new',
-    unsafeNoFsync: true,
+    server: { 'initial-cluster-token': 'new', 'unsafe-no-fsync': true },
     logger: silentLogger,
   });
 

@@ -55,7 +55,7 @@ async function restored(content: Buffer, skipHashCheck = false) {
   const node = await startNode({
     name: 'alone',
     dataDir,
-    initialClusterToken: 'new',
+    server: { 'initial-cluster-token': 'new' },
     listenClientUrls: [url],
   });
   await node.ready();

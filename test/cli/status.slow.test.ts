@@ -26,7 +26,7 @@ test('status, doctor and the metrics describe a self-managed cluster', options, 
     name: 'r4',
     dataDir: join(replicas.directory, 'r4'),
     listenPeerUrls: [`http://127.0.0.1:${await freePort()}`],
-    peerSecretFile: join(replicas.directory, 'secret'),
+    server: { 'peer-secret-file': join(replicas.directory, 'secret') },
     cluster: { discover: asked.address },
   });
   t.after(() => node.close());

@@ -50,7 +50,7 @@ test('what the limit of leases does to each recipe', async (t) => {
   const log = new Log();
   const logger = { ...silentLogger, warn: log.warn.bind(log) };
   // One for each recipe but the watch, and one for the record of `once`.
-  await using node = await startNode({ dataDir, maxLeasesPerUser: 7, logger });
+  await using node = await startNode({ dataDir, server: { 'max-leases-per-user': 7 }, logger });
   await node.ready();
   const root = node.client();
   for (const name of ['root', 'app']) {

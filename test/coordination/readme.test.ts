@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { runInNewContext } from 'node:vm';
 import { Cron } from 'croner';
-import { nodeConfig, type NodeOptions } from '../../src/embed/node-options.js';
+import { nodeConfig, type NodeOptions, toSharedOptions } from '../../src/embed/node-options.js';
 import type { JobRun } from '../../src/index.js';
 import { world } from './support.js';
 
@@ -29,7 +29,7 @@ test('with three replicas, the example of the README sends the invoices once and
       process: { env: { PEER_SECRET: 'k3Jx9vQm2LpZ7wRt5YbN8cHd4FgS6aUe' } },
       // Checks the options. The replicas share a member in memory, whose time the test controls.
       startNode(options: NodeOptions) {
-        nodeConfig(options);
+        nodeConfig(toSharedOptions(options));
         return { ready() {}, coordinator: () => coordinator };
       },
       sendInvoices: ({ tick }: JobRun) => ticks.push(tick),

@@ -71,7 +71,7 @@ test('blocked applications do not disrupt their cluster', async (t) => {
 });
 
 test('a blocked application later receives all events of its watch, in order', async () => {
-  const options = { name: 'n1', dataDir: folder(), unsafeNoFsync: true };
+  const options = { name: 'n1', dataDir: folder(), server: { 'unsafe-no-fsync': true } };
   const blocked = new Application(options);
   await blocked.ask('ready');
   const writer = new Application(options);

@@ -1,10 +1,9 @@
 import assert from 'node:assert/strict';
 import { afterEach, test } from 'node:test';
-import type { LeaderChange } from '../../src/embed/status.js';
 import { silentLogger } from '../../src/lib/logger.js';
 import { AuthService } from '../../src/rpc/generated/etcdserverpb.js';
 import { until } from '../until.js';
-import { cleanUp, folder, plan, start, startCluster } from './support.js';
+import { cleanUp, folder, moveLeader, plan, start, startCluster } from './support.js';
 
 afterEach(cleanUp);
 
@@ -16,7 +15,7 @@ test('a node with data ignores the options for the first start', async () => {
   await first.ready();
   await first.close();
   for (const options of [
-    { initialCluster, initialClusterToken: 'another' },
+    { initialCluster, server: { 'initial-cluster-token': 'another' } },
     { initialCluster: { other: 'http://127.0.0.1:1' } },
     // It listens where the other member looks for it.
     {},
@@ -75,12 +74,7 @@ test('without a majority, errors say which members answer', async () => {
 
 test('three nodes in one process elect a leader, transfer leadership, and continue without one of them', async () => {
   const handlers = process.listenerCount('SIGTERM') + process.listenerCount('SIGINT');
-  const changes = new Map<string, LeaderChange[]>();
   const nodes = await startCluster(3);
-  for (const node of nodes) {
-    changes.set(node.name, []);
-    node.on('leader', (change) => changes.get(node.name)?.push(change));
-  }
   for (const [position, node] of nodes.entries()) {
     await node.coordinator().put(`from/${position}`, node.name);
   }
@@ -92,20 +86,10 @@ test('three nodes in one process elect a leader, transfer leadership, and contin
   const leader = nodes.find((node) => node.status().role === 'leader');
   const target = nodes.find((node) => node !== leader);
   assert.ok(leader && target);
-  await assert.rejects(target.transferLeadership(), { code: 'MEMBER_NOT_LEADER' });
-  const unknown = {
-    code: 'MEMBER_BAD_TRANSFEREE',
-    message: /^there is no member nobody; the members are /,
-  };
-  await assert.rejects(leader.transferLeadership('nobody'), unknown);
-  await leader.transferLeadership(target.name);
+  await moveLeader(leader, target);
   await until('all nodes know the new leader', () =>
     nodes.every((node) => node.status().leader === target.id),
   );
-  await until('all nodes emit the event', () =>
-    [...changes.values()].every((each) => each.at(-1)?.id === target.id),
-  );
-  assert.equal(changes.get(target.name)?.at(-1)?.isSelf, true);
 
   await target.close();
   const left = nodes.filter((node) => node !== target);

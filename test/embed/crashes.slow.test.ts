@@ -18,7 +18,7 @@ afterEach(cleanUp);
 
 type Three<T> = [T, T, T];
 
-const QUICK = { heartbeatIntervalMs: 50, electionTimeoutMs: 500 };
+const QUICK = { server: { 'heartbeat-interval': 50, 'election-timeout': 500 } };
 
 const hasFiles = (options: NodeOptions) =>
   existsSync(temporaryDirectory(nodeConfig(options).config));

@@ -2,10 +2,6 @@
 import { startNode } from '../../src/index.js';
 
 const node = await startNode({ name: 'n1', dataDir: process.argv[2] ?? '' });
-process.once('uncaughtException', (error) => console.log(`uncaught: ${error.message}`));
-node.once('leader', () => {
-  throw new Error('a bug in a listener');
-});
 await node.ready();
 const coordinator = node.coordinator();
 await coordinator.put('a', 'b');

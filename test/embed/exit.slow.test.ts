@@ -13,7 +13,7 @@ after(cleanUp);
  */
 const PATIENCE_MS = 60_000;
 
-test('a process exits after close(); an error that a listener throws is uncaught and does not stop the member', async () => {
+test('a process exits after close()', async () => {
   // The compiled file, beside this one.
   const script = join(dirname(process.argv[1] ?? ''), 'exit-child.js');
   const child = spawn(process.execPath, [script, folder()], {
@@ -23,5 +23,5 @@ test('a process exits after close(); an error that a listener throws is uncaught
   let out = '';
   child.stdout.on('data', (data: Buffer) => (out += data.toString()));
   const [code, signal] = (await once(child, 'close')) as [number | null, string | null];
-  assert.deepEqual([code, signal, out], [0, null, 'uncaught: a bug in a listener\nclosed\n']);
+  assert.deepEqual([code, signal, out], [0, null, 'closed\n']);
 });

@@ -19,7 +19,7 @@ test('the end of the thread is the event failed, and the directory can be used a
   const started = once(process, 'worker') as Promise<[Worker]>;
   const errors: string[] = [];
   const logger = { ...silentLogger, error: (_: object, line: string) => void errors.push(line) };
-  const node = await start({ dataDir, logger, electionTimeoutMs: 40_000 });
+  const node = await start({ dataDir, logger, server: { 'election-timeout': 40_000 } });
   const client = node.client({ commandTimeoutMs: 60_000 });
   const waiting = assert.rejects(node.ready(), { code: 'NODE_FAILED' });
 
@@ -33,7 +33,7 @@ test('the end of the thread is the event failed, and the directory can be used a
   assert.deepEqual(errors, ['the member has failed']);
   await waiting;
   await assert.rejects(client.put('a', 'b'), { code: 'CLIENT_UNAVAILABLE' });
-  await assert.rejects(node.transferLeadership(), { code: 'NODE_FAILED' });
+  await assert.rejects(node.metrics(), { code: 'NODE_FAILED' });
 
   const again = await start({ dataDir });
   assert.deepEqual([again === node, again.id], [false, node.id]);

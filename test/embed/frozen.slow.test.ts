@@ -1,10 +1,9 @@
 // Nodes whose member is in another process, which is suspended or still waits for its cluster.
 import assert from 'node:assert/strict';
-import { once } from 'node:events';
 import { existsSync } from 'node:fs';
 import { afterEach, test } from 'node:test';
 import { memberSocket } from '../../src/embed/member-socket.js';
-import { type LeaderChange, startNode } from '../../src/index.js';
+import { startNode } from '../../src/index.js';
 import { silentLogger } from '../../src/lib/logger.js';
 import { until } from '../until.js';
 import { Application } from './applications.js';
@@ -27,11 +26,10 @@ test('a node shows that the process with its member is suspended, and that it is
   atEnd(() => node.close());
   const coordinator = node.coordinator({ defaultTimeoutMs: 60_000 });
   const mirror = await coordinator.mirror('', { staleAfterMs: 2_000, onStale() {} });
-  const changed = once(node, 'leader') as Promise<[LeaderChange]>;
 
   host.signal('SIGSTOP');
   await until('the node knows no leader', () => node.status().leader === null);
-  assert.deepEqual([node.status().role, (await changed)[0].id], ['follower', null]);
+  assert.equal(node.status().role, 'follower');
   const message = /process \d+, which runs the member, does not answer/;
   assert.match(warnings.join(), message);
   const call = coordinator.put('key', 'lost', { timeoutMs: 100 });

@@ -17,7 +17,7 @@ const NOBODY = 65_534;
 
 /** Runs `work`, which has `node`, in a process of its own. Returns the output. */
 async function application(options: object, environment: object, work = ''): Promise<string> {
-  const all = { heartbeatIntervalMs: 20, electionTimeoutMs: 200, ...options };
+  const all = { server: { 'heartbeat-interval': 20, 'election-timeout': 200 }, ...options };
   const program = `
     import { startNode } from '${LIBRARY}';
     const node = await startNode(${JSON.stringify(all)});

@@ -4,7 +4,7 @@ import { unpackError } from '../../src/embed/errors.js';
 import type { LogLine } from '../../src/embed/protocol.js';
 import { LogSender, MAX_WAITING_LINES } from '../../src/embed/thread/thread-logger.js';
 import { warningLogger } from '../../src/embed/warning-logger.js';
-import { MemberError, RaftkvError } from '../../src/index.js';
+import { NodeError, RaftkvError } from '../../src/index.js';
 import { DirectoryLockedError } from '../../src/storage/errors.js';
 
 function recorded() {
@@ -26,7 +26,7 @@ test('drops log lines while the application is blocked, and then says how many',
 test('log lines keep their bindings and errors, and survive values that cannot be cloned', () => {
   const { lines, sender } = recorded();
   const cause = new DirectoryLockedError('/data', 'another process');
-  const err = new MemberError('MEMBER_STOPPED', 'stopped', { cause });
+  const err = new NodeError('NODE_FAILED', 'stopped', { cause });
   sender.logger
     .child({ a: 1 })
     .child({ b: 2 })
@@ -34,10 +34,10 @@ test('log lines keep their bindings and errors, and survive values that cannot b
   const { errors, fields } = lines[0] ?? assert.fail();
   assert.match(String(fields['fields']), /a: 1, b: 2, callback/);
   const copy = unpackError(errors['err'] ?? assert.fail());
-  assert.ok(copy instanceof MemberError && copy.cause instanceof RaftkvError);
+  assert.ok(copy instanceof NodeError && copy.cause instanceof RaftkvError);
   assert.deepEqual(
     [copy.code, copy.stack, copy.cause.name, copy.cause.code],
-    ['MEMBER_STOPPED', err.stack, 'DirectoryLockedError', 'STORAGE_LOCKED'],
+    ['NODE_FAILED', err.stack, 'DirectoryLockedError', 'STORAGE_LOCKED'],
   );
 });
 

@@ -9,7 +9,7 @@ import { cleanUp, folder, freeUrl } from './support.js';
 
 afterEach(cleanUp);
 
-const QUICK = { name: 'n1', heartbeatIntervalMs: 50, electionTimeoutMs: 500 };
+const QUICK = { name: 'n1', server: { 'heartbeat-interval': 50, 'election-timeout': 500 } };
 const runsMember = (application: Application) => application.ask('runsMember');
 
 test('four workers share one member, and keep locks and watches when its process ends', async (t) => {
@@ -62,10 +62,16 @@ test('a long path works, only its user can open the socket, and other options ar
   const firstDirectory = socketDirectory();
   assert.equal(statSync(firstDirectory).mode & 0o777, 0o700);
 
-  await assert.rejects(new Application({ ...options, name: 'n2', maxTxnOps: 5 }).ask('ready'), {
-    code: 'CONFIG_INVALID',
-    message: /other options: name \("n2" here, "n1" there\), maxTxnOps \(5 here, not set there\);/,
-  });
+  await assert.rejects(
+    new Application({ ...options, name: 'n2', server: { ...QUICK.server, 'max-txn-ops': 5 } }).ask(
+      'ready',
+    ),
+    {
+      code: 'CONFIG_INVALID',
+      message:
+        /other options: name \("n2" here, "n1" there\), server.max-txn-ops \(5 here, not set there\);/,
+    },
+  );
 
   await first.kill();
   await second.ask('ready');

@@ -6,7 +6,7 @@ import { afterEach, beforeEach, test } from 'node:test';
 import { memberSocket } from '../../src/embed/member-socket.js';
 import { nodeConfig } from '../../src/embed/node-options.js';
 import { temporaryDirectory } from '../../src/embed/temporary-directory.js';
-import { type MembershipChange, type NodeOptions, startNode } from '../../src/index.js';
+import { type NodeOptions, startNode } from '../../src/index.js';
 import { silentLogger } from '../../src/lib/logger.js';
 import { ClusterService } from '../../src/rpc/generated/etcdserverpb.js';
 import { raftkv } from '../cli/raftkv.js';
@@ -111,8 +111,6 @@ test('replicas find each other with a function, join again after a removal, and 
     return node;
   };
   const first = await startReplica('first', firstUrl);
-  const changes: MembershipChange[] = [];
-  first.on('membership', (change) => changes.push(change));
   urls.push(secondUrl);
   const second = await startReplica('second', secondUrl);
   const formerId = second.id;
@@ -129,19 +127,18 @@ test('replicas find each other with a function, join again after a removal, and 
   }
 
   await second.close();
-  const kindsOf = (member: string) =>
-    changes.filter(({ id }) => id === member).map(({ kind }) => kind);
-  await until('the replica has left', () => kindsOf(second.id).includes('remove'));
-  assert.deepEqual([kindsOf(formerId)[0], ...kindsOf(second.id)], ['add', 'add', 'remove']);
+  await until('the replica has left', () => first.status().members.length === 1);
   assert.deepEqual(
     first.status().members.map(({ name }) => name),
     ['first'],
   );
 });
 
-test('a replica without dataDir repairs a lost majority, by a method and by a command', async () => {
+test('a replica without dataDir repairs a lost majority twice', async () => {
   const discover = [await freeUrl(), await freeUrl(), await freeUrl()];
-  const timing = { electionTimeoutMs, heartbeatIntervalMs: electionTimeoutMs / 10 };
+  const timing = {
+    server: { 'election-timeout': electionTimeoutMs, 'heartbeat-interval': electionTimeoutMs / 10 },
+  };
   const [own, ...others] = discover.map((url) => ({
     ...timing,
     listenPeerUrls: [url],
@@ -166,22 +163,22 @@ test('a replica without dataDir repairs a lost majority, by a method and by a co
   const applications = await starting;
   await node.ready({ timeoutMs: 60_000 });
   await coordinator.put('key', 'kept');
-  await assert.rejects(node.repair({ confirm: () => true }), { code: 'NODE_CANNOT_REPAIR' });
+  const repair = () =>
+    raftkv(['repair', '--embedded', '--yes', '--command-timeout=60s'], { environment });
+  assert.notEqual((await repair()).code, 0);
   const lostToken = await (applications[0] as Application).ask('lock', 'held', 600_000);
   await coordinator.put('after the lock', '');
   const { clusterId } = node;
 
   await loseMajority(applications);
-  assert.equal(await node.repair({ confirm: ({ missing }) => missing.length !== 2 }), false);
-  assert.equal(node.clusterId, clusterId);
-  assert.equal(await node.repair({ confirm: () => true }), true);
-  assert.notEqual(node.clusterId, clusterId);
+  assert.equal((await repair()).code, 0);
+  await until('the cluster has a new ID', () => node.clusterId !== clusterId);
+  await node.ready({ timeoutMs: 60_000 });
   assert.equal(await coordinator.tryLock('held'), null);
   assert.ok((await coordinator.lock('free')).token > lostToken + 1_000);
 
   await loseMajority(await startOthers());
-  const line = ['repair', '--embedded', '--yes', '--command-timeout=60s'];
-  const { code, stderr } = await raftkv(line, { environment });
+  const { code, stderr } = await repair();
   assert.equal(code, 0, stderr);
   assert.equal((await coordinator.get('key'))?.value, 'kept');
 });

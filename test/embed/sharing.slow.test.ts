@@ -6,13 +6,13 @@ import { join } from 'node:path';
 import { afterEach, test } from 'node:test';
 import { pathToFileURL } from 'node:url';
 import { build } from 'esbuild';
-import { ConfigError, MemberError, type NodeError, startNode } from '../../src/index.js';
+import { ConfigError, type NodeError, RaftkvError, startNode } from '../../src/index.js';
 import { silentLogger } from '../../src/lib/logger.js';
 import { AuthService, ClusterService } from '../../src/rpc/generated/etcdserverpb.js';
 import { openDataDirectory } from '../../src/storage/leveldb/level-disk.js';
 import { until } from '../until.js';
 import { Application } from './applications.js';
-import { atEnd, cleanUp, folder, plan, start } from './support.js';
+import { atEnd, cleanUp, folder, moveLeader, plan, start } from './support.js';
 
 afterEach(cleanUp);
 
@@ -85,27 +85,29 @@ test('all nodes of a member fail with it, and its log has the reason', async () 
   const record = ({ err }: { err?: unknown }) => void errors.push(err);
   const logger = { ...silentLogger, error: record, fatal: record, child: () => logger };
   const [host, other] = await Promise.all([
-    start({ initialCluster, dataDir, logger, strictReconfigCheck: false }),
-    start({ initialCluster, name: 'n2', strictReconfigCheck: false }),
-    start({ initialCluster, name: 'n3', strictReconfigCheck: false }),
+    start({ initialCluster, dataDir, logger, server: { 'strict-reconfig-check': false } }),
+    start({ initialCluster, name: 'n2', server: { 'strict-reconfig-check': false } }),
+    start({ initialCluster, name: 'n3', server: { 'strict-reconfig-check': false } }),
   ]);
   const guest = await start({
     initialCluster,
     dataDir: aliasOf(dataDir),
-    strictReconfigCheck: false,
+    server: { 'strict-reconfig-check': false },
   });
   await Promise.all([host, guest, other].map((node) => node.ready()));
-  if (host.status().role === 'leader') await guest.transferLeadership();
+  if (host.status().role === 'leader') await moveLeader(guest, other);
 
   const failures = [host, guest].map((node) => once(node, 'failed') as Promise<[NodeError]>);
   await other.client().call(ClusterService.MemberRemove, { ID: BigInt(`0x${host.id}`) });
   for (const [{ code, cause }] of await Promise.all(failures)) {
-    assert.ok(cause instanceof MemberError);
+    assert.ok(cause instanceof RaftkvError);
     assert.deepEqual([code, cause.code], ['NODE_FAILED', 'MEMBER_REMOVED']);
   }
   const { isStopped, role, leader } = guest.status();
   assert.deepEqual([isStopped, role, leader], [true, 'follower', null]);
-  await until('the error is logged', () => errors.some((err) => err instanceof MemberError));
+  await until('the error is logged', () =>
+    errors.some((err) => err instanceof RaftkvError && err.code === 'MEMBER_REMOVED'),
+  );
 });
 
 test('a client with a user has only the permissions of that user', async () => {

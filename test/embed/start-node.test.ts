@@ -40,17 +40,17 @@ test('a node without data begins with the backup of an earlier one', async () =>
   const first = await start({ dataDir });
   await first.coordinator().put('greeting', 'hello');
   await first.close();
-  const writer = await start({ dataDir, backupDir });
+  const writer = await start({ dataDir, server: { 'backup-dir': backupDir } });
   await until('there is a backup', () => readdirSync(backupDir).join().endsWith('.db'));
   await writer.close();
 
-  const restored = await start({ restoreFrom: backupDir });
+  const restored = await start({ server: { 'restore-from': backupDir } });
   assert.equal((await restored.coordinator().get('greeting'))?.value, 'hello');
 });
 
 test('clients of the encrypted client port and the application see the same keys', async () => {
   const url = (await freeUrl()).replace('http:', 'https:');
-  const node = await start({ listenClientUrls: [url], autoTls: true });
+  const node = await start({ listenClientUrls: [url], server: { 'auto-tls': true } });
   await node.ready();
   assert.deepEqual(node.clientUrls, [url]);
   const remote = new RemoteClient({ endpoints: [url], tls: { insecureSkipVerify: true } });
@@ -59,7 +59,7 @@ test('clients of the encrypted client port and the application see the same keys
   remote.close();
 });
 
-test('rejects options that are unknown or do not fit together', () => {
+test('rejects options that are unknown or do not fit together', async () => {
   const mistakes: readonly (readonly [Partial<NodeOptions> & Record<string, unknown>, RegExp])[] = [
     [
       { listenPeerUrl: [] },
@@ -67,15 +67,27 @@ test('rejects options that are unknown or do not fit together', () => {
     ],
     [{ logLevel: 'debug' }, /^logLevel is not an option of startNode/],
     [{ cluster: { discover: 'localhost:1' }, voters: 1 }, /^voters is not .* cluster\.voters\?$/],
-    [{ certFile: 'a' }, /^certFile needs keyFile$/],
+    [{ server: { 'cert-file': 'a' } }, /^server.cert-file needs server.key-file$/],
+    [{ backupIntervalMs: 5 }, /^backupIntervalMs .* moved to server: { 'backup-interval': ... }$/],
+    [{ server: { unsafeNoFsync: true } }, /moved to server: { 'unsafe-no-fsync': ... }$/],
+    [{ server: { 'backup-dri': 'a' } }, /did you mean server.backup-dir\?$/],
+    [{ server: { 'data-dir': 'a' } }, /^server.data-dir is not .* did you mean dataDir\?$/],
+    [{ server: { 'log-level': 'debug' } }, /^server.log-level is not an option/],
+    [{ server: null as never }, /server of startNode must be an object, not null$/],
     [{ listenClientUrls: ['localhost'] }, /listenClientUrls: expected http:\/\/host:port/],
-    [{ electionTimeoutMs: 100, heartbeatIntervalMs: 50 }, /electionTimeoutMs 100 ms is too short/],
+    [
+      { server: { 'election-timeout': 100, 'heartbeat-interval': 50 } },
+      /server.election-timeout 100 ms is too short/,
+    ],
   ];
   assert.throws(() => nodeConfig({ name: 'n1' }), /^ConfigError: dataDir is required/);
   const cluster = { discover: 'localhost:1' };
-  assert.throws(() => nodeConfig({ cluster, walDir: 'w' }), /^ConfigError: walDir needs dataDir/);
+  assert.throws(
+    () => nodeConfig({ cluster, walDir: 'w' }),
+    /^ConfigError: server.wal-dir needs dataDir/,
+  );
   for (const [options, message] of mistakes) {
-    assert.throws(() => nodeConfig({ name: 'n1', dataDir: 'd', ...options }), {
+    await assert.rejects(startNode({ name: 'n1', dataDir: folder(), ...options }), {
       code: 'CONFIG_INVALID',
       message,
     });
@@ -154,7 +166,7 @@ test('a signal cancels the start, and closes a started node', async () => {
 });
 
 test('ready() fails at its timeout or with its signal while there is no leader', async () => {
-  const node = await start({ electionTimeoutMs: 40_000 });
+  const node = await start({ server: { 'election-timeout': 40_000 } });
   await assert.rejects(node.ready({ timeoutMs: 0 }), {
     code: 'NODE_NOT_READY',
     message:
@@ -171,7 +183,7 @@ test('ready() fails at its timeout or with its signal while there is no leader',
 });
 
 test('close() ends all waiting calls, also before the node is ready, and can be called twice', async () => {
-  const node = await start({ electionTimeoutMs: 40_000 });
+  const node = await start({ server: { 'election-timeout': 40_000 } });
   const coordinator = node.coordinator({ defaultTimeoutMs: 60_000 });
   const waiting = [
     assert.rejects(node.ready(), { code: 'NODE_CLOSED' }),
@@ -232,4 +244,18 @@ test('a client that modifies the bytes of an event does not affect other clients
     }
   }
   assert.deepEqual(values, ['as it was put', 'as it was put']);
+});
+
+test('says what to pass if there are no options', async () => {
+  for (const options of [undefined, null, './data']) {
+    await assert.rejects(startNode(options as never), {
+      code: 'CONFIG_INVALID',
+      message: /such as { dataDir/,
+    });
+  }
+});
+
+test('refuses a listener for an event that was removed', async () => {
+  const node = await start();
+  assert.throws(() => node.on('leader' as 'failed', () => {}), /use coordinator.lead/);
 });

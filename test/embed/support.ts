@@ -3,6 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type EmbeddedNode, startNode } from '../../src/embed/embedded-node.js';
 import type { NodeOptions } from '../../src/embed/node-options.js';
+import { MaintenanceService } from '../../src/etcd.js';
 import { silentLogger } from '../../src/lib/logger.js';
 import { freePort } from '../cluster/ports.js';
 
@@ -44,8 +45,9 @@ export async function freeUrl(): Promise<string> {
  * own data directory.
  */
 export async function start(options: Partial<NodeOptions> = {}): Promise<EmbeddedNode> {
-  const quick = { heartbeatIntervalMs: 50, electionTimeoutMs: 500, logger: silentLogger };
-  const node = await startNode({ name: 'n1', dataDir: folder(), ...quick, ...options });
+  const server = { 'heartbeat-interval': 50, 'election-timeout': 500, ...options.server };
+  const defaults = { name: 'n1', dataDir: folder(), logger: silentLogger };
+  const node = await startNode({ ...defaults, ...options, server });
   atEnd(() => node.close());
   return node;
 }
@@ -67,4 +69,8 @@ export async function startCluster(
   const nodes = await Promise.all(names.map((name) => start({ name, initialCluster, ...options })));
   await Promise.all(nodes.map((node) => node.ready()));
   return nodes;
+}
+
+export async function moveLeader(leader: EmbeddedNode, target: EmbeddedNode): Promise<void> {
+  await leader.client().call(MaintenanceService.MoveLeader, { targetID: BigInt(`0x${target.id}`) });
 }

@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { afterEach, test } from 'node:test';
 import type { Worker } from 'node:worker_threads';
 import { MemberLink } from '../../src/embed/member-link.js';
-import { nodeConfig } from '../../src/embed/node-options.js';
+import { nodeConfig, toSharedOptions } from '../../src/embed/node-options.js';
 import { temporaryDirectory } from '../../src/embed/temporary-directory.js';
 import { startNode } from '../../src/index.js';
 import { silentLogger } from '../../src/lib/logger.js';
@@ -15,10 +15,13 @@ afterEach(cleanUp);
 test('a node that takes over the member from a dead node keeps the temporary data', async () => {
   useNewTmpdir();
   const cluster = { discover: await freeUrl(), voters: 1 };
-  const options = { cluster, heartbeatIntervalMs: 50, electionTimeoutMs: 500 };
+  const options = { cluster, server: { 'heartbeat-interval': 50, 'election-timeout': 500 } };
   // A second startNode would return the same node, so a link stands for the other process.
   const dataDir = temporaryDirectory(nodeConfig(options).config);
-  const plan = { options: { ...options, dataDir, leaveOnStop: true }, isTemporary: true };
+  const plan = {
+    options: { ...toSharedOptions(options), dataDir, leaveOnStop: true },
+    isTemporary: true,
+  };
   const started = once(process, 'worker') as Promise<[Worker]>;
   const host = await MemberLink.open(plan, silentLogger, undefined);
   atEnd(() => host.close(Infinity));

@@ -282,7 +282,7 @@ test('replicas that have seen a cluster do not bootstrap until an operator decla
   await replicas.clock.run(3_000);
   assert.match(
     replicas.reasonOf('a'),
-    /has seen cluster 7, .* with --lost-cluster 7 .*lostCluster: '7'/,
+    /has seen cluster 7, .* with --lost-cluster 7 .*'lost-cluster': '7'/,
   );
   assert.equal(replicas.started, '');
   replicas.lostClusters = ['7'];

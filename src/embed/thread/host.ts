@@ -133,7 +133,6 @@ async function runMember(
     firstRevision: () => raisedRevision(0, Date.now(), logger),
     onRejoined: () => server && nodes.serve(server),
     onFailure: (error) => failed.abort(error),
-    onMembershipChange: (change) => nodes.onMembershipChange(change),
   }).catch((thrown: unknown) => {
     if (!signal.aborted) throw thrown;
   });

@@ -9,20 +9,12 @@ import { Condition } from '../../lib/condition.js';
 import { formatPaddedId } from '../../lib/ids.js';
 import { CLOSING_WAIT_MS, DRAIN_WAIT_MS } from '../../lib/limits.js';
 import type { Logger } from '../../lib/logger.js';
-import type { MembershipChange } from '../../member/environment.js';
-import { MemberError } from '../../member/errors.js';
 import type { Member } from '../../member/member.js';
 import { mergeTables, type ServiceTable, type UnaryHandler } from '../../rpc/handlers.js';
 import type { Server } from '../../server/server.js';
 import { packError } from '../errors.js';
 import type { SharedNodeOptions } from '../node-options.js';
-import {
-  type MemberState,
-  METRICS,
-  PROTOCOL_VERSION,
-  STATE_INTERVAL_MS,
-  TRANSFER_LEADERSHIP,
-} from '../protocol.js';
+import { type MemberState, METRICS, PROTOCOL_VERSION, STATE_INTERVAL_MS } from '../protocol.js';
 import type { NodeStatus } from '../status.js';
 import { NodeSession } from './session.js';
 
@@ -87,17 +79,6 @@ export class NodeServer {
     void this.#publishAfterEach(member, () => member.consensus.leadershipChange());
     void this.#publishAfterEach(member, () => this.#clock.sleep(TICK_MS));
     void server.ready.then(() => this.#publish());
-  }
-
-  /**
-   * Tells the nodes about a membership change. Sends the new state first, so that event listeners
-   * already see the change in `status()`.
-   */
-  onMembershipChange({ memberId, ...change }: MembershipChange): void {
-    if (this.#state === null) return;
-    this.#publish();
-    const id = formatPaddedId(memberId);
-    for (const session of this.#sessions) session.sendChange({ ...change, id });
   }
 
   /**
@@ -169,44 +150,14 @@ export class NodeServer {
     return this.#phaseChanged.waitUntil(areAllDone, this.#clock, timeoutMs);
   }
 
-  #nodeService({ member, metrics }: Server): ServiceTable {
-    const toHandler =
-      (answer: (request: string) => Promise<string>): UnaryHandler =>
-      (request, _call, reply) =>
-        void answer(request.toString()).then(
-          (text) => reply(null, Buffer.from(text)),
-          (error: Error) => reply(toStatus(error, this.logger)),
-        );
-    const transfer = toHandler(async (target) => {
-      const failure = await transferLeadership(member, target).then(() => null, packError);
-      this.#publish();
-      return JSON.stringify(failure);
-    });
-    const unary = new Map([
-      [TRANSFER_LEADERSHIP, transfer],
-      [METRICS, toHandler(metrics)],
-    ]);
-    return { unary, streams: new Map() };
+  #nodeService({ metrics }: Server): ServiceTable {
+    const handler: UnaryHandler = (_request, _call, reply) =>
+      void metrics().then(
+        (text) => reply(null, Buffer.from(text)),
+        (error: Error) => reply(toStatus(error, this.logger)),
+      );
+    return { unary: new Map([[METRICS, handler]]), streams: new Map() };
   }
-}
-
-/**
- * @param target the id or name of the new leader. If it is empty, the member with the most complete
- *   log is chosen
- */
-async function transferLeadership(member: Member, target: string): Promise<void> {
-  if (target === '') return member.membership.transferLeadership();
-  const record = member
-    .members()
-    .find(({ id, name }) => name === target || formatPaddedId(id) === target);
-  if (record !== undefined || !member.isLeader) {
-    return member.membership.transferLeadership(record?.id ?? 0n);
-  }
-  const names = member.members().map(({ name, id }) => name || formatPaddedId(id));
-  throw new MemberError(
-    'MEMBER_BAD_TRANSFEREE',
-    `there is no member ${target}; the members are ${names.join(', ')}`,
-  );
 }
 
 /**
@@ -248,17 +199,8 @@ function explainNoLeader({ member, reaches }: Server, term: number, forMs: numbe
 }
 
 function readStatus(member: Member, name: string): NodeStatus {
-  const {
-    memberId,
-    clusterId,
-    leaderId,
-    role,
-    term,
-    revision,
-    commitIndex,
-    lastApplied,
-    dbSizeBytes,
-  } = member.status();
+  const { memberId, clusterId, leaderId, role, term, revision, commitIndex, lastApplied } =
+    member.status();
   return {
     id: formatPaddedId(memberId),
     name,
@@ -270,7 +212,6 @@ function readStatus(member: Member, name: string): NodeStatus {
     revision,
     commitIndex,
     appliedIndex: lastApplied,
-    dbSizeBytes,
     members: member.members().map(({ id, name, isLearner, peerURLs, clientURLs }) => ({
       id: formatPaddedId(id),
       name,

@@ -22,13 +22,6 @@ import {
   NO_CALL,
   type NodeHead,
 } from '../protocol.js';
-import type { MembershipChange } from '../status.js';
-
-/**
- * The maximum number of membership changes that are queued for a node that is not reading from its
- * socket. Older changes are dropped.
- */
-const MAX_WAITING_CHANGES = 100;
 
 /**
  * The status with which a node's calls end when the node is evicted to free memory in the budget.
@@ -76,7 +69,6 @@ export class NodeSession {
   #charged: ChargedConnection | null = null;
   #clockOffsetMs = Infinity;
   #unsentState: MemberState | null = null;
-  #unsentChanges: MembershipChange[] = [];
 
   constructor(
     socket: ByteSocket,
@@ -103,11 +95,6 @@ export class NodeSession {
 
   sendState(state: MemberState): void {
     this.#unsentState = state;
-    this.#sendUnsent();
-  }
-
-  sendChange(change: MembershipChange): void {
-    this.#unsentChanges = [...this.#unsentChanges, change].slice(-MAX_WAITING_CHANGES);
     this.#sendUnsent();
   }
 
@@ -277,7 +264,6 @@ export class NodeSession {
     if (this.frames.isFull) return;
     if (this.#unsentState) this.notify({ kind: 'state', state: this.#unsentState });
     this.#unsentState = null;
-    for (const change of this.#unsentChanges.splice(0)) this.notify({ kind: 'membership', change });
   }
 
   #enter(phase: NodeSession['phase']): void {
