@@ -90,8 +90,30 @@ const ENTRIES = { index: 'index', client: 'client', etcd: 'etcd', testing: 'test
 // Only programs read configuration files.
 const LIBRARY = { external: ['./src/config/file.*'] };
 
+// grpc-js requires modules of Node.js. If an application bundles it as an ES module, esbuild looks
+// for a global `require`. This file provides one, only while grpc-js is loading.
+writeFileSync(
+  join(ESM, 'grpc.cjs'),
+  `const isMissing = !('require' in globalThis);
+if (isMissing) globalThis.require = process.getBuiltinModule;
+try {
+  module.exports = require('@grpc/grpc-js');
+} finally {
+  if (isMissing) delete globalThis.require;
+}
+`,
+);
+const grpcIsWrapped = {
+  name: 'grpc',
+  setup: (bundler) =>
+    bundler.onResolve({ filter: /^@grpc\/grpc-js$/ }, () => ({
+      path: './grpc.cjs',
+      external: true,
+    })),
+};
 await bundle({
   ...LIBRARY,
+  plugins: [grpcIsWrapped],
   entryPoints: Object.entries(ENTRIES).map(([out, path]) => ({ in: `src/${path}.ts`, out })),
   outdir: ESM,
   format: 'esm',

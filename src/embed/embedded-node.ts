@@ -12,6 +12,7 @@ import { LOGGER, type Logger, toLogger } from '../lib/logger.js';
 import { onAbort } from '../lib/on-abort.js';
 import { is, isObject, optionsCheck, rule, type Rules } from '../lib/options.js';
 import { NodeError } from './errors.js';
+import { checkFrameworks } from './frameworks.js';
 import { LinkChannel } from './link-channel.js';
 import { MemberLink } from './member-link.js';
 import { nodeConfig, type NodeOptions, toSharedOptions } from './node-options.js';
@@ -313,6 +314,7 @@ export async function startNode(options: NodeOptions): Promise<EmbeddedNode> {
   const logger = toLogger(output);
   const given = toSharedOptions(others);
   const { config } = nodeConfig(given);
+  checkFrameworks(given.dataDir, logger);
   signal?.throwIfAborted();
   const isTemporary = given.dataDir === undefined;
   const storage = isTemporary

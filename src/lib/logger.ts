@@ -21,12 +21,14 @@ export interface Logger {
 }
 
 /**
- * A logger that takes the message first, such as `console`. It receives no debug lines, because
- * `console` has no log level setting and would print them all.
+ * A logger that takes the message first, such as `console` or Nest's. It receives no debug lines,
+ * because `console` has no log level setting and would print them all.
  */
 export interface ConsoleLogger {
   /** Normal events, such as a new leader. */
-  info(message: string, fields: object): void;
+  info?(message: string, fields: object): void;
+  /** Receives the normal events if there is no `info`. */
+  log?(message: string, fields: object): void;
   /** A problem that does not stop the member. */
   warn(message: string, fields: object): void;
   /** A failure that needs attention. */
@@ -42,8 +44,8 @@ function hasMethods(value: unknown, names: readonly string[]): boolean {
  * Validates a `logger` option. Without this check, a call to a missing method would throw later and
  * crash the process.
  */
-export const LOGGER = rule('console, a pino logger, or an object like one of them', (value) =>
-  hasMethods(value, ['info', 'warn', 'error']),
+export const LOGGER = rule('an object with the methods warn and error, such as console', (value) =>
+  hasMethods(value, ['warn', 'error']),
 );
 
 /**
@@ -57,10 +59,10 @@ export function toLogger(given: Logger | ConsoleLogger): Logger {
 
 function wrapConsole(output: ConsoleLogger, bindings: object): Logger {
   const at = (level: keyof ConsoleLogger) => (fields: object, message: string) =>
-    output[level](message, { ...bindings, ...fields });
+    output[level]?.(message, { ...bindings, ...fields });
   return {
     debug() {},
-    info: at('info'),
+    info: at(output.info ? 'info' : 'log'),
     warn: at('warn'),
     error: at('error'),
     fatal: at('error'),

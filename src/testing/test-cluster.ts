@@ -266,6 +266,7 @@ export class TestCluster implements AsyncDisposable {
 
   /** Advances simulated time by `ms`, and runs all events that are due during that time. */
   async advance(ms: number): Promise<void> {
+    if (!Number.isFinite(ms) || ms < 0) throw badCall(`cannot advance the time by ${ms} ms`);
     await this.#drive(ms, () => false);
   }
 
@@ -334,7 +335,11 @@ export class TestCluster implements AsyncDisposable {
     }
     this.#isRunning = true;
     try {
-      return await this.#scheduler.run(this.#scheduler.nowMs + ms, done);
+      const endMs = this.now + ms;
+      if (await this.#scheduler.run(endMs, done)) return true;
+      // The scheduler stops early if no event is left, as when all members are down.
+      if (Number.isFinite(endMs)) this.#scheduler.nowMs = Math.max(this.now, endMs);
+      return done();
     } finally {
       this.#isRunning = false;
     }

@@ -39,7 +39,8 @@ beforeEach(() => {
 /** Starts a program in a folder of the project, and stops it after the test. */
 function start(t: TestContext, folder: string, ...command: string[]): Running {
   const program = ['env', '-C', resolve(project, folder)] as const;
-  const running = new Running(command, { NEXT_TELEMETRY_DISABLED: '1' }, { program });
+  const environment = { NEXT_TELEMETRY_DISABLED: '1', DATA_DIR: resolve(project, folder) };
+  const running = new Running(command, environment, { program });
   t.after(async () => {
     running.signal('SIGTERM');
     await running.ended;

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { Console } from 'node:console';
 import { readdirSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { join, relative } from 'node:path';
 import { PassThrough } from 'node:stream';
 import { afterEach, test } from 'node:test';
 import { RemoteClient } from '../../src/client/remote-client.js';
@@ -9,7 +9,7 @@ import type { Lock } from '../../src/coordination/index.js';
 import { startNode } from '../../src/embed/embedded-node.js';
 import { nodeConfig, type NodeOptions } from '../../src/embed/node-options.js';
 import { until } from '../until.js';
-import { cleanUp, folder, freeUrl, start } from './support.js';
+import { atEnd, cleanUp, folder, freeUrl, start } from './support.js';
 
 afterEach(cleanUp);
 
@@ -96,7 +96,10 @@ test('rejects options that are unknown or do not fit together', async () => {
 
 test('rejects a logger or a signal of the wrong type', async () => {
   const invalid = (message: RegExp) => ({ code: 'CONFIG_INVALID', message, retryable: false });
-  await assert.rejects(start({ logger: {} as never }), invalid(/logger .* must be console, /));
+  await assert.rejects(
+    start({ logger: {} as never }),
+    invalid(/logger .* must be an object with the methods warn and error/),
+  );
   await assert.rejects(start({ signal: new AbortController() as never }), invalid(/AbortSignal/));
 });
 
@@ -258,4 +261,51 @@ test('says what to pass if there are no options', async () => {
 test('refuses a listener for an event that was removed', async () => {
   const node = await start();
   assert.throws(() => node.on('leader' as 'failed', () => {}), /use coordinator.lead/);
+});
+
+/** Has the methods of Nest's logger, which need `this`. */
+class NestLogger {
+  readonly lines: string[] = [];
+  log(message: string) {
+    this.lines.push(message);
+  }
+  warn(message: string) {
+    this.log(message);
+  }
+  error(message: string) {
+    this.log(message);
+  }
+}
+
+function setVariable(name: string, value: string): void {
+  process.env[name] = value;
+  atEnd(() => Reflect.deleteProperty(process.env, name));
+}
+
+test('a node and its coordinator accept a logger with log instead of info', async () => {
+  const logger = new NestLogger();
+  const node = await start({ logger });
+  await node.ready();
+  node.coordinator({ logger });
+  await until('the member logs', () => logger.lines.includes('became leader'));
+});
+
+test('refuses a data directory that the next deploy of Next.js would replace', async () => {
+  const refusal = { code: 'CONFIG_INVALID', message: /in the output of Next.js/ };
+  await assert.rejects(start({ dataDir: join(folder(), '.next/standalone/data') }), refusal);
+  setVariable('__NEXT_PRIVATE_STANDALONE_CONFIG', '{}');
+  await assert.rejects(start({ dataDir: relative('.', folder()) }), refusal);
+  await start({ dataDir: folder() });
+});
+
+test('warns if PM2 has its default kill timeout', async () => {
+  const warns = async () => {
+    const logger = new NestLogger();
+    await start({ logger });
+    return logger.lines.some((line) => line.includes('kill_timeout'));
+  };
+  setVariable('pm_id', '0');
+  assert.equal(await warns(), true);
+  setVariable('kill_timeout', '60000');
+  assert.equal(await warns(), false);
 });

@@ -18,6 +18,17 @@ startNode({ name: 'n1', dataDir: 'data', listenClientUrls: ['http://127.0.0.1:0'
   await node.close();
 });`;
 
+const CLIENT = `
+import { startNode } from 'raftkv';
+import { connect } from 'raftkv/client';
+startNode({ dataDir: 'data', listenClientUrls: ['http://127.0.0.1:0'] }).then(async (node) => {
+  await node.ready();
+  const coordinator = await connect({ endpoints: node.clientUrls, defaultTimeoutMs: 60_000 });
+  console.log(await coordinator.withLock('a', () => 'locked'), 'require' in globalThis);
+  await coordinator.close();
+  await node.close();
+});`;
+
 const PASSWORDS = "import './test/package/consumer/passwords.mjs';";
 
 /** Bundles an application into an empty folder. */
@@ -28,7 +39,10 @@ async function bundled(t: TestContext, format: 'cjs' | 'esm', contents: string) 
   const outfile = join(cwd, format === 'esm' ? 'app.mjs' : 'app.cjs');
   await build({
     stdin: { contents, resolveDir: root },
-    alias: { raftkv: join(root, 'dist/esm/index.js') },
+    alias: {
+      raftkv: join(root, 'dist/esm/index.js'),
+      'raftkv/client': join(root, 'dist/esm/client.js'),
+    },
     outfile,
     format,
     bundle: true,
@@ -48,6 +62,12 @@ for (const format of ['cjs', 'esm'] as const) {
     assert.throws(run, /run `npm install raftkv` beside the bundle/);
     install();
     assert.equal(run(), '200 200\n');
+  });
+
+  test(`the client works in a bundle of the format ${format}`, async (t) => {
+    const { install, run } = await bundled(t, format, CLIENT);
+    install();
+    assert.equal(run(), 'locked false\n');
   });
 }
 

@@ -249,3 +249,20 @@ test('after settle() the leader has a write that a follower has answered', async
     assert.equal(entry?.value, String(round));
   }
 });
+
+test('time passes while all members are down', async () => {
+  await using cluster = await testCluster();
+  for (const member of cluster.members) cluster.crash(member);
+  const start = cluster.now;
+  await cluster.advance(3_600_000);
+  assert.equal(Math.round(cluster.now - start), 3_600_000);
+  await assert.rejects(cluster.settle({ limitMs: 1_000 }), { code: 'TESTING_TOO_LONG' });
+  assert.equal(Math.round(cluster.now - start), 3_601_000);
+});
+
+test('advance rejects what is not a duration', async () => {
+  await using cluster = await testCluster();
+  for (const ms of [-1, NaN, Infinity, '5', undefined]) {
+    await assert.rejects(cluster.advance(ms as number), { code: 'TESTING_BAD_CALL' });
+  }
+});

@@ -5,7 +5,7 @@ import { startNode } from 'raftkv';
 export const dynamic = 'force-dynamic';
 
 export async function GET() {
-  const node = await startNode({ name: 'next', dataDir: 'data' });
+  const node = await startNode({ name: 'next', dataDir: `${process.env.DATA_DIR}/data` });
   await node.ready();
   return new Response(`original, visit ${await node.coordinator().counter('visits').add(1)}`);
 }

@@ -5,7 +5,11 @@ export const dynamic = 'force-dynamic';
 
 export async function GET() {
   const listenClientUrls = ['http://127.0.0.1:0'];
-  const node = await startNode({ name: 'features', dataDir: 'features', listenClientUrls });
+  const node = await startNode({
+    name: 'features',
+    dataDir: `${process.env.DATA_DIR}/features`,
+    listenClientUrls,
+  });
   await node.ready();
   const [url] = node.clientUrls;
   const page = await fetch(`${url}/console`);
