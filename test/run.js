@@ -47,6 +47,7 @@ const NIGHTLY = [
   'cluster/majority.slow.test.ts',
   'cluster/damaged-log.slow.test.ts',
   'cluster/copied-directory.slow.test.ts',
+  'cluster/advice.slow.test.ts',
   'cluster/waiting-replicas.slow.test.ts',
   'bench',
   'embed/descriptors.slow.test.ts',

@@ -35,6 +35,23 @@ groups:
           summary: 'discovery shows a second cluster to {{ $labels.instance }}'
           runbook: docs/reference/alerts.md#raftkvsecondcluster
 
+      # Covers every finding that has no rule of its own.
+      - alert: RaftkvFinding
+        expr: |-
+          raftkv_finding{
+            job="raftkv", severity!="ok", code!~"CERTIFICATE_.*",
+            code!~"NO_LEADER|NO_MAJORITY|SECOND_CLUSTER|NOSPACE|CORRUPT|DIVERGED|RESTORED",
+            code!~"DISK_LOW|MEMORY_LOW|SHEDDING_LOAD|BACKUPS_FAIL|WAITING|VOTERS_DISCONNECTED"
+          } or (
+            raftkv_finding{job="raftkv",code="VOTERS_DISCONNECTED"}
+            unless on (job, namespace) up{job="raftkv"} == 0
+          )
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.instance }} reports {{ $labels.code }}; run raftkv status'
+          runbook: docs/reference/alerts.md#raftkvfinding
+
       - alert: RaftkvMetricsMissing
         expr: absent(up{job="raftkv"})
         for: 10m

@@ -2,13 +2,9 @@
  * Asks a cluster for its members and for a verdict on its health. The commands `status`, `doctor`
  * and `member replace` use this module.
  */
-import { text as readText } from 'node:stream/consumers';
 import type { Client } from '../client/client.js';
 import { ClientError, hasReason } from '../client/errors.js';
-import { createTlsSource } from '../client/tls-options.js';
 import type { CallOptions } from '../client/types.js';
-import { asError } from '../lib/errors.js';
-import { sendRequest } from '../lib/http.js';
 import { formatId } from '../lib/ids.js';
 import { remedyFor } from '../member/status/findings.js';
 import { judge, notAnswering, notStoring, type Verdict } from '../member/status/verdict.js';
@@ -20,7 +16,7 @@ import {
   type MissingVotersResponse,
 } from '../rpc/generated/raftkv.status.js';
 import type { Globals } from './command.js';
-import { askEach, hasCode, onlyAt, send, withClient } from './connect.js';
+import { askEach, hasCode, onlyAt, send, WaitingError, withClient } from './connect.js';
 import { ExitCode, Failure } from './failure.js';
 
 export interface MemberView extends DescribedMember {
@@ -43,7 +39,8 @@ export interface MemberView extends DescribedMember {
  */
 export async function viewCluster(globals: Globals) {
   const first = await describeCluster(globals, globals).catch(async (thrown: unknown) => {
-    await (lacksGrpc(thrown) ? throwIfWaiting(globals) : throwIfLoginLacksQuorum(globals, thrown));
+    if (thrown instanceof WaitingError) throw new Failure(ExitCode.unhealthy, thrown.message);
+    await throwIfLoginLacksQuorum(globals, thrown);
     throw thrown;
   });
   const silent = first.members.filter(({ status }) => status === undefined);
@@ -86,7 +83,16 @@ export async function viewCluster(globals: Globals) {
       : (failure ?? error);
     return { ...member, endpoint, isRunning: false, error: reason };
   });
-  return { ...described, members: members.sort((a, b) => (a.name < b.name ? -1 : 1)) };
+  // A waiting member does not answer its peers, so they advise a restart, which would not help.
+  const waiting = members.filter(({ endpoint }) =>
+    failures.some((one) => one.endpoint === endpoint && one.error instanceof WaitingError),
+  );
+  const findings = described.verdict.findings.map((one) => {
+    const isWaiting = one.subject === 'member' && waiting.some(({ id }) => id === one.memberIds[0]);
+    return isWaiting ? { ...one, remedy: 'it is running, and waits for the reason shown' } : one;
+  });
+  const verdict = { ...described.verdict, findings };
+  return { ...described, verdict, members: members.sort((a, b) => (a.name < b.name ? -1 : 1)) };
 }
 
 /**
@@ -145,45 +151,9 @@ export function askForStatus(
   endpoints = globals.endpoints,
   options?: CallOptions,
 ) {
-  return askEach([...new Set(endpoints)], async (endpoint) => {
-    try {
-      return await send(onlyAt(globals, endpoint), MaintenanceService.Status, {}, options);
-    } catch (thrown) {
-      // Ignore a failure of /readyz, because the error from the Status call is more useful.
-      const reason = lacksGrpc(thrown) ? await readReadyz(globals, endpoint).catch(() => '') : '';
-      if (!reason.startsWith('waiting to join a cluster: ')) throw thrown;
-      throw new WaitingError(ExitCode.unhealthy, reason.trim());
-    }
-  });
-}
-
-/** The process at an endpoint is not a member yet. The message says why. */
-export class WaitingError extends Failure {}
-
-/**
- * Whether a call failed because the port does not serve gRPC. That is the case for a process that
- * is waiting to join a cluster.
- */
-function lacksGrpc(thrown: unknown): boolean {
-  return asError(thrown).message.includes('this port does not serve gRPC');
-}
-
-async function readReadyz({ tls, dialTimeoutMs }: Globals, endpoint: string): Promise<string> {
-  const origin = endpoint.includes('://') ? endpoint : `${tls ? 'https' : 'http'}://${endpoint}`;
-  const response = await sendRequest(new URL('/readyz', origin), {
-    secureContext: (await createTlsSource(tls ?? {}).current()).context,
-    rejectUnauthorized: !tls?.insecureSkipVerify,
-    signal: AbortSignal.timeout(dialTimeoutMs),
-  });
-  return readText(response);
-}
-
-/** @throws Failure if any endpoint is waiting to join a cluster. The message says why it waits */
-async function throwIfWaiting(globals: Globals): Promise<void> {
-  const lines = (await askForStatus(globals)).failures
-    .filter(({ error }) => error instanceof WaitingError)
-    .map(({ endpoint, error }) => `${endpoint} is ${error.message}`);
-  if (lines.length > 0) throw new Failure(ExitCode.unhealthy, lines.join('\n'));
+  return askEach([...new Set(endpoints)], (endpoint) =>
+    send(onlyAt(globals, endpoint), MaintenanceService.Status, {}, options),
+  );
 }
 
 /**

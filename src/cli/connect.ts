@@ -1,4 +1,5 @@
 /* Connects commands to the cluster, and explains the errors of their calls. */
+import { text as readText } from 'node:stream/consumers';
 import type { ClusterClient } from '../client/cluster-client.js';
 import { ClientError, type ClientErrorCode } from '../client/errors.js';
 import type { Answer, CallOptions } from '../client/types.js';
@@ -28,9 +29,39 @@ export async function withClient<T>(
   const client = await createClient(globals);
   try {
     return await work(client);
+  } catch (thrown) {
+    // A process that is waiting serves only HTTP.
+    if (asError(thrown).message.includes('this port does not serve gRPC')) {
+      await throwIfWaiting(globals);
+    }
+    throw thrown;
   } finally {
     client.close();
   }
+}
+
+/** The process at an endpoint is not a member yet. The message says why. */
+export class WaitingError extends Failure {}
+
+async function throwIfWaiting(globals: Globals): Promise<void> {
+  // Ignore a failure of /readyz, because the error of the original call is more useful.
+  const { answers } = await askEach(globals.endpoints, (endpoint) => readReadyz(globals, endpoint));
+  const lines = answers
+    .filter(({ answer }) => answer.startsWith('waiting to join a cluster: '))
+    .map(({ endpoint, answer }) => `${endpoint} is ${answer.trim()}`);
+  if (lines.length > 0) throw new WaitingError(ExitCode.error, lines.join('\n'));
+}
+
+async function readReadyz({ tls, dialTimeoutMs }: Globals, endpoint: string): Promise<string> {
+  const { createTlsSource } = await import('../client/tls-options.js');
+  const { sendRequest } = await import('../lib/http.js');
+  const origin = endpoint.includes('://') ? endpoint : `${tls ? 'https' : 'http'}://${endpoint}`;
+  const response = await sendRequest(new URL('/readyz', origin), {
+    secureContext: (await createTlsSource(tls ?? {}).current()).context,
+    rejectUnauthorized: !tls?.insecureSkipVerify,
+    signal: AbortSignal.timeout(dialTimeoutMs),
+  });
+  return readText(response);
 }
 
 async function createClient(globals: Globals): Promise<ClusterClient> {

@@ -21,9 +21,9 @@ import { notAnswering } from '../member/status/verdict.js';
 import { descriptorLimit } from '../net/descriptors.js';
 import { identityAtStart } from '../server/data-directory.js';
 import { requireLogDirectory } from '../storage/data-directory.js';
-import { askForStatus, type MemberView, viewCluster, WaitingError } from './cluster-view.js';
+import { askForStatus, type MemberView, viewCluster } from './cluster-view.js';
 import type { Globals, Invocation } from './command.js';
-import { explainEndpoint, hasCode, onlyAt } from './connect.js';
+import { explainEndpoint, hasCode, onlyAt, WaitingError } from './connect.js';
 import { Failure } from './failure.js';
 import { globalFlags } from './globals.js';
 import {

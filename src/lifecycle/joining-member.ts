@@ -20,7 +20,6 @@ import { recordSeenCluster, SEEN_CLUSTER_FILE } from './set-aside.js';
 import { decideStatic } from './static-rules.js';
 import {
   DESCRIBE_TIMEOUT_MS,
-  hasAnswers,
   hasCluster,
   isEstablished,
   type MemberAnswer,
@@ -132,7 +131,7 @@ export class JoiningMember {
       const askedAt = clock.now();
       const found = await survey(discovery, this.#id, [...formerPeerUrls, ...known], timeoutMs);
       signal.throwIfAborted();
-      if (hasAnswers(found) && (await network.hasNewAddress())) throw new AddressChangedError();
+      if (await network.hasNewAddress(found)) throw new AddressChangedError();
       // Keep asking each replica for as long as it answers, even if discovery no longer shows it.
       known = found.answers.map(({ url }) => url);
       // A bootstrap needs an answer from every replica, so a replica that is always slower than the

@@ -93,7 +93,7 @@ export function hasMoved({ id, peerURLs }: PeerAddress, members: readonly PeerAd
 }
 
 /** The answers of the other current members of this cluster. */
-function peersIn({ own }: MemberState, answers: readonly SurveyAnswer[]): MemberAnswer[] {
+export function peersIn({ own }: MemberState, answers: readonly SurveyAnswer[]): MemberAnswer[] {
   return answers
     .filter(hasCluster)
     .filter(({ cluster }) => isSameCluster(own.cluster, cluster))

@@ -9,11 +9,11 @@ import type { AdmitArgs } from '../rpc/generated/raftkv.join.js';
 import type { ClusterDescription } from '../rpc/generated/raftkv.raft.js';
 import { AddressChangedError, type MemberState, type Stay } from './decision.js';
 import { MemberHandshake } from './handshake.js';
-import { decideForMember } from './member-rules.js';
+import { decideForMember, peersIn } from './member-rules.js';
 import { PeerAddresses } from './peer-addresses.js';
 import type { Environment } from './ports.js';
 import { addedMembers, isRunning } from './static-rules.js';
-import { allUrls, ask, hasAnswers, hasCluster, NO_ANSWER, type Survey, survey } from './survey.js';
+import { allUrls, ask, hasCluster, NO_ANSWER, type Survey, survey } from './survey.js';
 import { SurveyReport } from './survey-report.js';
 
 /** How often a member checks whether a survey is due. Without a leader, a survey is always due. */
@@ -69,6 +69,7 @@ export class MemberMonitor {
     this.#startedAt = clock.now();
     const own = this.#isSelfManaged ? { id: memberId, peerURLs } : null;
     this.addresses = new PeerAddresses(member, own, setPeers);
+    member.reporter.askUndiscovered = () => this.#askUndiscovered();
     this.handshake = new MemberHandshake({
       memberId,
       identity,
@@ -87,7 +88,7 @@ export class MemberMonitor {
   setListed(peers = this.addresses.listed): void {
     const { addresses } = this;
     // If a member was added, survey again soon to check that discovery finds the new member.
-    if (peers.length > addresses.listed.length) this.#report.isCalm = false;
+    if (peers.length > addresses.listed.length) this.#report.onMemberAdded();
     addresses.listed = peers;
     this.parts.setPeers(addresses.current);
   }
@@ -203,12 +204,12 @@ export class MemberMonitor {
 
       this.#isRepairClaimed = false;
       const found = await this.#survey();
-      if (hasAnswers(found) && (await network.hasNewAddress()) && !member.isStopped) {
+      if ((await network.hasNewAddress(found)) && !member.isStopped) {
         return member.leave(new AddressChangedError());
       }
       const stay = this.#decide(found);
       if (stay === null) return;
-      this.#report.onSurvey(stay);
+      this.#report.onSurvey(stay, found.gaps);
       if (isRoutine) {
         this.#report.onRoutineSurvey(stay, found.gaps);
         routineAt = clock.now();
@@ -227,6 +228,12 @@ export class MemberMonitor {
 
   #ask(urls: readonly string[], signal = this.parts.signal): Promise<Survey> {
     return ask(urls, (url) => this.parts.network.describePeer(url, signal), this.member.memberId);
+  }
+
+  async #askUndiscovered(): Promise<bigint[]> {
+    const { listed, missing } = this.addresses;
+    const { answers } = await this.#ask(allUrls(listed.filter(({ id }) => missing.includes(id))));
+    return peersIn(this.#state(), answers).map(({ id }) => id);
   }
 
   /** Stops the member if it must leave. Returns null if the member has stopped for any reason. */

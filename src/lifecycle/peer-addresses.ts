@@ -60,7 +60,7 @@ export class PeerAddresses {
 
   /** All peers, with the URLs at which this member may call them. */
   get current(): PeerAddress[] {
-    const missing = this.#missing.map((id) => ({ id, peerURLs: [] }));
+    const missing = this.missing.map((id) => ({ id, peerURLs: [] }));
     const all = [...this.listed, ...missing, ...this.#found.values()];
     return [...new Map(all.map((peer) => [peer.id, peer])).values()];
   }
@@ -73,7 +73,7 @@ export class PeerAddresses {
    * The peers that this member must not call yet. A member that may be a clone calls a peer only
    * after discovering it through `--join`. For any other member, the list is empty.
    */
-  get #missing(): bigint[] {
+  get missing(): bigint[] {
     const listed = this.#mayBeClone ? this.listed.map(({ id }) => id) : [];
     return listed.filter((id) => !this.#found.has(id) && !this.member.kv().removedMembers.has(id));
   }
@@ -106,7 +106,7 @@ export class PeerAddresses {
     for (const peer of peers) this.#found.set(peer.id, peer);
     if (isConfirmed) this.unconfirmed = [];
     this.onChange(this.current);
-    const missing = this.#missing.map(formatId);
+    const missing = this.missing.map(formatId);
     if (missing.length > 0) {
       // Leave this member's old address in the member list for now, so that this member still
       // treats its peers as unconfirmed if it restarts.

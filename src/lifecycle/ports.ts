@@ -17,7 +17,7 @@ import type { Handshake } from '../transport/handshake.js';
 import type { JoinHandler } from '../transport/join.js';
 import type { NewIdentity, Policy } from './decision.js';
 import type { DataFolders } from './set-aside.js';
-import type { Discovery } from './survey.js';
+import type { Discovery, Survey } from './survey.js';
 
 /** The settings and services that all parts of the lifecycle share. */
 export interface Environment {
@@ -80,10 +80,8 @@ export interface Network {
    * replica is not added.
    */
   admit(url: string, args: AdmitArgs, signal: AbortSignal): Promise<ClusterDescription>;
-  /**
-   * Whether this machine has lost the address that it advertises, and now has a different address.
-   */
-  hasNewAddress(): Promise<boolean>;
+  /** Whether the survey reached the replicas from an address other than the advertised one. */
+  hasNewAddress(found: Survey): Promise<boolean>;
 }
 
 /** The network ports on which a process listens while it is not running a member. */

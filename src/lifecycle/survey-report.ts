@@ -12,8 +12,9 @@ export class SurveyReport {
    * the next survey must confirm.
    */
   isCalm = false;
-  /* The problems that the last routine survey found. */
-  #hadGaps = false;
+  /** The latest gaps that routine surveys have found since the last survey without any. */
+  #gaps: readonly string[] = [];
+  /** The members that the last routine survey did not discover. */
   #undiscovered: readonly bigint[] = [];
 
   constructor(
@@ -21,7 +22,12 @@ export class SurveyReport {
     private readonly log: LimitedLog,
   ) {}
 
-  onSurvey({ outdatedRepair, otherLeader, removalKnownBy }: Stay): void {
+  onMemberAdded(): void {
+    this.isCalm = false;
+    this.member.reporter.discoveryGaps = [];
+  }
+
+  onSurvey({ outdatedRepair, otherLeader, removalKnownBy }: Stay, gaps: readonly string[]): void {
     const { member, log } = this;
     if (outdatedRepair) {
       const remedy = 'see docs/how-to/runbooks.md, "A repair with outdated users"';
@@ -40,6 +46,7 @@ export class SurveyReport {
       );
     }
     member.repair.removalKnownBy = removalKnownBy;
+    member.repair.gaps = gaps.slice(0, MAX_REPORTED_GAPS);
   }
 
   /**
@@ -51,17 +58,19 @@ export class SurveyReport {
    */
   onRoutineSurvey({ undiscovered, secondCluster }: Stay, gaps: readonly string[]): void {
     const { member, log } = this;
-    // A problem is reported only if two consecutive surveys find it, because a replica that does
-    // not answer may still be starting.
-    member.reporter.discoveryGaps = this.#hadGaps ? gaps.slice(0, MAX_REPORTED_GAPS) : [];
-    this.#hadGaps = gaps.length > 0;
+    // A problem is reported only if two surveys find it, because a replica that does not answer may
+    // still be starting. Gaps do not count while a member is down, because it may cause them.
+    const counted =
+      member.reporter.disconnectedIds.length > 0 ? [] : gaps.slice(0, MAX_REPORTED_GAPS);
+    member.reporter.discoveryGaps = counted.filter((gap) => this.#gaps.includes(gap));
+    this.#gaps = counted.length > 0 ? [...counted, ...this.#gaps.slice(0, MAX_REPORTED_GAPS)] : [];
     // If some discovered addresses did not answer, do not report any member as missing from
     // discovery. A member that seems to be missing may be at one of those addresses.
-    const absent = this.#hadGaps ? [] : undiscovered;
+    const absent = gaps.length > 0 ? [] : undiscovered;
     const lacking = absent.filter((id) => this.#undiscovered.includes(id));
     this.#undiscovered = absent;
     member.reporter.undiscoveredIds = lacking;
-    this.isCalm = !this.#hadGaps && lacking.length === undiscovered.length;
+    this.isCalm = gaps.length === 0 && lacking.length === undiscovered.length;
     if (lacking.length > 0) {
       const fields = { members: lacking.map(formatId) };
       log.warn(

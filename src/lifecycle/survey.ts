@@ -97,15 +97,6 @@ export function ask(urls: readonly string[], describe: Discovery['describe'], ow
 }
 
 /**
- * Whether any process has answered, which shows that the network works. Check for a new address of
- * this machine only if this returns true. While a link is down, the routing table points to another
- * interface, so the address would appear to have changed.
- */
-export function hasAnswers({ answers, withOwnId }: Survey): boolean {
-  return answers.length + withOwnId.length > 0;
-}
-
-/**
  * Keeps one answer per process, and prefers an answer from a URL that the process advertises. An
  * answer from another URL may have come through a proxy, or from a clone of the member.
  */

@@ -159,5 +159,5 @@ export interface MemberApi {
   readonly maintenance: Public<Maintenance>;
   readonly membership: Omit<Membership, 'answer' | 'onApplied'>;
   readonly repair: Pick<Repair, 'plan' | 'announce' | 'restart'>;
-  readonly reporter: Pick<StatusReporter, 'describeMembers' | 'recentHealth'>;
+  readonly reporter: Pick<StatusReporter, 'describeMembers' | 'recentHealth' | 'isolation'>;
 }

@@ -6,6 +6,7 @@ import type { MemberStatus, RepairResponse } from '../rpc/generated/raftkv.statu
 import type { MemberContext } from './context.js';
 import { MemberError, stoppedError } from './errors.js';
 import type { StatusReporter } from './status/cluster-status.js';
+import { findingText } from './status/findings.js';
 
 /**
  * A peer that has announced a repair does not respond while it restarts. For this many election
@@ -34,6 +35,8 @@ export class Repair {
    * this field is set, this member refuses to repair the cluster.
    */
   removalKnownBy: bigint | undefined;
+  /** See `RepairResponse.gaps` in proto/status.proto. */
+  gaps: readonly string[] = [];
   /** Whether `restart` was called. */
   isAccepted = false;
   /** The clock reading (ms) at which each peer last announced a repair. */
@@ -42,7 +45,10 @@ export class Repair {
   constructor(
     private readonly context: MemberContext,
     private readonly node: Pick<RaftNode, 'halt'>,
-    private readonly reporter: Pick<StatusReporter, 'ask' | 'ownRepairs'>,
+    private readonly reporter: Pick<
+      StatusReporter,
+      'ask' | 'ownRepairs' | 'checkIsolation' | 'isolation'
+    >,
     /** Stops the member permanently. */
     private readonly leave: (reason: MemberError) => void,
   ) {}
@@ -59,7 +65,10 @@ export class Repair {
     const { voters, learners } = configuration;
     const isAsking = kv().members().length > 0 && !consensus.hasActiveLeader();
     const peers = isAsking ? [...voters, ...learners].filter((id) => id !== memberId) : [];
-    const answers = await Promise.all(peers.map((id) => this.reporter.ask(id)));
+    const [answers] = await Promise.all([
+      Promise.all(peers.map((id) => this.reporter.ask(id))),
+      this.reporter.checkIsolation(),
+    ]);
     if (consensus.isStopped) throw stoppedError();
     const survivors = new Map<bigint, MemberStatus>();
     for (const [place, id] of peers.entries()) {
@@ -82,6 +91,7 @@ export class Repair {
       survivors: listNames((id) => survivors.has(id)),
       outdated: listNames((id) => kv().member(id)?.commandVersion === FIRST_COMMAND_VERSION),
       betterEndpoints: [],
+      gaps: this.gaps,
       ...this.#judge(survivors, rival),
     };
   }
@@ -137,6 +147,7 @@ export class Repair {
     if (isLed || consensus.hasActiveLeader()) {
       return { refusal: 'the cluster has a leader; see `raftkv status`' };
     }
+    if (this.reporter.isolation) return { refusal: findingText(this.reporter.isolation) };
     // The peer that knows of the removal refuses this member's connections, so it is not in
     // `survivors` and needs a separate check.
     if (this.removalKnownBy !== undefined) {

@@ -142,7 +142,7 @@ export function wire(
 
   const hasVacancy = () => autopilot?.hasVacancy ?? false;
   const healthCheck = new HealthCheck(context, node);
-  const reporter = new StatusReporter(context, maintenance, healthCheck, hasVacancy);
+  const reporter = new StatusReporter(context, maintenance, healthCheck, hasVacancy, applier);
   const selfManagement = new SelfManagement(context, node, transport, membership, reporter);
   const repair = new Repair(context, node, reporter, leave);
 

@@ -195,6 +195,8 @@ export interface RaftPorts {
  */
 export interface PeerClient {
   callPeer(peer: MemberId, request: PeerRequest, timeoutMs: number): Promise<PeerResponse | null>;
+  /** Absent if the network has no connections, as in the simulator. */
+  isConnected?(peer: MemberId): boolean;
 }
 
 /** Handles the calls that peers make through PeerClient. Resolves to null to send no response. */

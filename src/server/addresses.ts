@@ -110,17 +110,3 @@ export async function routedAddress(replicas: readonly HostPort[]): Promise<stri
     socket.close();
   }
 }
-
-/**
- * Whether `host` is no longer an address of this machine. Returns false if that cannot be
- * determined, for example because the process has no file descriptor left.
- */
-export function hasLostAddress(host: string): boolean {
-  try {
-    return !Object.values(networkInterfaces()).some((all) =>
-      all?.some((at) => at.address === host),
-    );
-  } catch {
-    return false;
-  }
-}

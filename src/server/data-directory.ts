@@ -8,8 +8,9 @@ import type { DataFolders } from '../lifecycle/set-aside.js';
 import { StorageError } from '../raft/errors.js';
 import { storedIdentity } from '../storage/data-directory.js';
 import { DamageError } from '../storage/errors.js';
+import { SET_ASIDE } from '../storage/files.js';
 import type { MemberMarker } from '../storage/member-store.js';
-import { SET_ASIDE, setAside } from '../storage/set-aside.js';
+import { setAside } from '../storage/set-aside.js';
 
 /**
  * Returns the ids with which a member will start. The ids come from the data directory, or from the

@@ -114,6 +114,9 @@ export async function prepareMember(
         budget,
       });
       resources.add(() => peerServer.close());
+      resources.add(async () => {
+        if (!signals.failed.aborted) await transport.announceStop(config.electionTimeoutMs / 2);
+      });
       const parts = {
         member,
         budget,
@@ -126,7 +129,7 @@ export async function prepareMember(
         ...(await serveClients(startup, parts)),
         member,
         budget,
-        reaches: (peer) => transport.meters.of(peer).isActive,
+        reaches: (peer) => transport.isConnected(peer),
         reopenFiles: () => audit?.reopen(),
       };
     },

@@ -1,9 +1,9 @@
 import { isIP } from 'node:net';
 import type { ServerConfig } from '../config/server-config.js';
-import { type HostPort, isWildcard, toUrls, withHost } from '../config/urls.js';
+import { type HostPort, isLoopback, isWildcard, toUrls, withHost } from '../config/urls.js';
 import { SystemClock } from '../lib/clock.js';
 import type { Network } from '../lifecycle/ports.js';
-import { DESCRIBE_TIMEOUT_MS, type Discovery } from '../lifecycle/survey.js';
+import { DESCRIBE_TIMEOUT_MS, type Discovery, type Survey } from '../lifecycle/survey.js';
 import type { AdmitArgs } from '../rpc/generated/raftkv.join.js';
 import {
   ADMIT_TIMEOUT_MS,
@@ -11,13 +11,7 @@ import {
   askStaticMember,
   requestAdmission,
 } from '../transport/join.js';
-import {
-  discoverAddresses,
-  type Discovered,
-  hasLostAddress,
-  ownAddress,
-  routedAddress,
-} from './addresses.js';
+import { discoverAddresses, type Discovered, ownAddress, routedAddress } from './addresses.js';
 import { otherPeerUrls, type Setup } from './keys.js';
 import type { Waiting } from './waiting.js';
 
@@ -40,6 +34,8 @@ export class PeerNetwork implements Network {
    * the address explicitly.
    */
   #derivedHost: string | null = null;
+  /** A replica that has answered, and the address from which this machine reached it. */
+  #provenRoute: { readonly from: string; readonly to: HostPort } | undefined;
 
   /** @param entries a function that returns the addresses listed in `--join` */
   constructor(
@@ -69,10 +65,23 @@ export class PeerNetwork implements Network {
     return { ...config, initialAdvertisePeerUrls, advertiseClientUrls };
   }
 
-  async hasNewAddress(): Promise<boolean> {
-    if (this.#derivedHost === null || !hasLostAddress(this.#derivedHost)) return false;
-    const routed = await routedAddress(this.#discovered);
-    return routed !== null && routed !== this.#derivedHost;
+  /**
+   * Trusts only a route over which a replica has answered. While a link is down, the routing table
+   * points to another interface, at which the peers may never reach this machine.
+   */
+  async hasNewAddress({ discovered, withOwnId, gaps }: Survey): Promise<boolean> {
+    if (this.#derivedHost === null) return false;
+    const proven = this.#provenRoute;
+    if (proven && (await routedAddress([proven.to])) === this.#derivedHost) return false;
+    const isAlone = discovered.length === 0 && gaps.length === 0;
+    const urls = (isAlone ? withOwnId : discovered).map(({ url }) => url);
+    for (const to of this.#discovered) {
+      if (!urls.includes(to.url) || isLoopback(to.host)) continue;
+      const from = await routedAddress([to]);
+      if (from !== null) this.#provenRoute = { from, to };
+      if (from === this.#derivedHost) return false;
+    }
+    return this.#provenRoute !== proven;
   }
 
   discovery(signal: AbortSignal): Discovery {
@@ -114,6 +123,7 @@ export class PeerNetwork implements Network {
   }
 
   async #awaitAddress(waiting: Waiting, signal: AbortSignal): Promise<string> {
+    if (this.#provenRoute) return this.#provenRoute.from;
     for (;;) {
       // Ignore discovery errors here. Discovery runs again when the replica asks the other replicas
       // for their state, and any discovery error is reported then.

@@ -106,13 +106,14 @@ export async function startServer(
 }
 
 async function openSite(startup: Startup, signal: AbortSignal): Promise<Site<Served>> {
-  const { config, logger, resources } = startup;
+  const { config, logger, resources, waiting } = startup;
   const { dataDir, walDir, restoreFrom, backups, backupKeyFile } = config;
   // If the disk is full, try to make room by removing unneeded files before waiting for free space.
   const makeRoom = async () => !(await hasData(dataDir)) || removeGarbage(dataDir, walDir, logger);
   for (const path of listDirectories(config)) {
-    await waitForDiskSpace(path, logger, signal, makeRoom);
+    await waitForDiskSpace(path, logger, signal, makeRoom, (reason) => waiting.show(reason));
   }
+  waiting.clear();
   const directory = await openDataDirectory(dataDir, {
     logDir: walDir,
     isSynced: !config.unsafeNoFsync,

@@ -32,9 +32,18 @@ export class Waiting implements WaitingPorts {
 
   constructor(private readonly setup: Setup) {}
 
-  async report(reason: string): Promise<void> {
+  /** Like `report`, but logs nothing. */
+  show(reason: string): Promise<void> {
     this.#reason = reason;
-    await this.openProbes();
+    return this.openProbes();
+  }
+
+  clear(): void {
+    this.#reason = STARTING;
+  }
+
+  async report(reason: string): Promise<void> {
+    await this.show(reason);
     if (performance.now() < this.#reportAt) return;
     this.#reportAt = performance.now() + REPORT_INTERVAL_MS;
     this.setup.logger.warn({ reason }, 'waiting to join a cluster');
@@ -55,7 +64,7 @@ export class Waiting implements WaitingPorts {
   async closeProbes(): Promise<void> {
     await this.#probes?.close(0);
     this.#probes = undefined;
-    this.#reason = STARTING;
+    this.clear();
   }
 
   async openPeerPort(describe: () => Replica): Promise<void> {
@@ -70,7 +79,7 @@ export class Waiting implements WaitingPorts {
   }
 
   async closePeerPort(): Promise<void> {
-    this.#reason = STARTING;
+    this.clear();
     await this.#peerPort?.close();
     this.#peerPort = undefined;
   }

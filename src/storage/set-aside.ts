@@ -2,7 +2,7 @@ import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { makeDirectory, PARTIAL, renameFile, syncFile } from '../lib/files.js';
 import { KV_DATABASES, RAFT_DATABASES } from './disk.js';
-import { exists } from './files.js';
+import { exists, SET_ASIDE } from './files.js';
 import { openDataDirectory } from './leveldb/level-disk.js';
 import { MEMBER_FILE } from './member-store.js';
 import { CHECKPOINT_FILE } from './raft-store.js';
@@ -14,11 +14,6 @@ import { CHECKPOINT_FILE } from './raft-store.js';
  * moved. After a crash, `finishSettingAside` completes the move.
  */
 
-/**
- * The folder for data that have been set aside. Each time data are set aside, the previous contents
- * of this folder are deleted.
- */
-export const SET_ASIDE = 'set-aside';
 const DISCARDED = 'discarded';
 
 interface Directories {

@@ -40,6 +40,8 @@ const QUIET_FAILURES = 4;
  * seconds, for example when the peer's machine has lost power.
  */
 const KEEPALIVE_MS = 2_000;
+/** After a graceful shutdown, a peer may be absent for this long before a warning is logged. */
+const RESTART_MS = 60_000;
 
 export interface PeerOptions extends PeerSecurity {
   readonly memberId: MemberId;
@@ -92,6 +94,7 @@ export class Peer {
   readonly #closedUrls = new Set<string>();
   readonly #logger: Logger;
   readonly #limitedLog: LimitedLog;
+  #stoppedAt = -Infinity;
 
   /**
    * @param urls the URLs at which the peer listens. The list is empty if this member lags behind
@@ -118,11 +121,17 @@ export class Peer {
    * and the peer's machine refuses new connections.
    */
   get isDown(): boolean {
-    return !this.#isConnected && this.urls.length > 0 && this.#closedUrls.size === this.urls.length;
+    return !this.isConnected && this.urls.length > 0 && this.#closedUrls.size === this.urls.length;
   }
 
-  get #isConnected(): boolean {
+  get isConnected(): boolean {
     return this.#lines.some(({ stream }) => stream);
+  }
+
+  get #mayBeAbsent(): boolean {
+    return (
+      performance.now() - this.#stoppedAt < RESTART_MS || !!this.options.mayBeAbsent?.(this.id)
+    );
   }
 
   close(): void {
@@ -163,7 +172,10 @@ export class Peer {
     if (stream?.incarnationId !== incarnationId) return false;
     const reply = stream.call('callPeer', {
       originId: this.options.memberId,
-      request: { case: 'status', value: { healthMaxAgeMs: 0, isRepairing: false } },
+      request: {
+        case: 'status',
+        value: { healthMaxAgeMs: 0, isRepairing: false, isStopping: false },
+      },
     });
     return (await within(2 * KEEPALIVE_MS, reply)) !== null;
   }
@@ -177,7 +189,10 @@ export class Peer {
       this.#logger.warn({ version }, 'a peer runs another version');
     }
     this.meter.version = version;
-    if (!this.meter.isActive) this.#logger.info({}, 'peer is reachable');
+    if (!this.meter.isActive) {
+      this.#logger.info({}, 'peer is reachable');
+      this.#stoppedAt = -Infinity;
+    }
     this.meter.isActive = true;
     this.#changed.notifyAll();
   }
@@ -190,10 +205,10 @@ export class Peer {
       if (line.incoming === stream) line.incoming = null;
     }
     this.#changed.notifyAll();
-    if (this.#isConnected || this.#closing.signal.aborted) return;
+    if (this.isConnected || this.#closing.signal.aborted) return;
     this.meter.isActive = false;
     this.meter.disconnections++;
-    const level = this.options.mayBeAbsent?.(this.id) ? 'info' : 'warn';
+    const level = this.#mayBeAbsent ? 'info' : 'warn';
     this.#logger[level]({ reason }, 'peer is unreachable');
   }
 
@@ -226,6 +241,8 @@ export class Peer {
           `member ${formatId(this.id)} sent a request on behalf of ${formatId(sender)}`,
         );
       }
+      const call = name === 'callPeer' ? value.request : undefined;
+      if (call?.case === 'status' && call.value.isStopping) this.#stoppedAt = performance.now();
       const reply = await handle(requests, name, args);
       return reply ? toResponse(name, reply) : failure('the member did not reply');
     } catch (thrown) {
@@ -259,8 +276,11 @@ export class Peer {
         // A joining peer first rejects connections, and then closes its port for a moment when it
         // becomes a member. Counted together, these failures would get the peer reported as
         // unreachable. A rejection shows that the peer is running, so reset the count.
-        if (thrown instanceof RejectedError) unexpected = 0;
-        unexpected = this.options.mayBeAbsent?.(this.id) ? 0 : unexpected + 1;
+        if (thrown instanceof RejectedError) {
+          unexpected = 0;
+          this.#stoppedAt = -Infinity;
+        }
+        unexpected = this.#mayBeAbsent ? 0 : unexpected + 1;
         if (!signal.aborted) this.#onUnconnected(url, asError(thrown), unexpected);
       }
       line.isConnecting = false;

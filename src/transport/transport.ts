@@ -80,6 +80,17 @@ export class GrpcTransport implements Transport, PeerClient {
     return within(timeoutMs, this.#call(peer, 'callPeer', args));
   }
 
+  /** Tells the peers that this member is shutting down gracefully. */
+  async announceStop(timeoutMs: number): Promise<void> {
+    const value = { healthMaxAgeMs: 0, isRepairing: false, isStopping: true };
+    const args = { originId: this.options.memberId, request: { case: 'status', value } } as const;
+    await Promise.all([...this.#peers.keys()].map((id) => this.callPeer(id, args, timeoutMs)));
+  }
+
+  isConnected(peer: MemberId): boolean {
+    return this.#peers.get(peer)?.isConnected ?? false;
+  }
+
   async isDown(peer: MemberId): Promise<boolean> {
     return this.#peers.get(peer)?.isDown ?? false;
   }

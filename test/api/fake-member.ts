@@ -228,6 +228,7 @@ export class FakeMember implements MemberApi {
   voterCount = 0;
   health: ClusterHealth | undefined;
   readonly reporter: MemberApi['reporter'] = {
+    isolation: undefined,
     recentHealth: async () => this.health,
     describeMembers: async () =>
       this.records.map((record) => DescribedMember.decode(DescribedMember.encode(record))),

@@ -235,3 +235,19 @@ test('a name that matches several members is rejected', () => {
   assert.throws(() => findMemberId(named('n', 'n'), 'n'), /n matches 2 members; .* 1 at http:/);
   assert.throws(() => findMemberId(named('2', '1'), '1'), /1 matches 2 members/);
 });
+
+test('the tolerance counts only voters that a possible leader can reach', () => {
+  const lacks = (...disconnectedIds: bigint[]) => ({ disconnectedIds, uptimeSeconds: 60 });
+  for (const [views, state, tolerance] of [
+    [cluster(lacks(), lacks(3n), lacks(2n)), 'degraded', 0],
+    // Release 0.4.0 does not report its connections.
+    [cluster(lacks(), lacks(), lacks(2n)), 'degraded', 0],
+    [cluster(lacks(), lacks(3n), { uptimeSeconds: 0 }), 'healthy', 1],
+    [cluster(lacks(), lacks(), lacks(4n), { ...lacks(3n), ...learner }), 'healthy', 1],
+    [cluster(lacks(), lacks(), lacks(), lacks(), lacks(4n)), 'degraded', 2],
+    [cluster(lacks(), lacks(), lacks(), lacks(2n, 3n), lacks(2n, 3n)), 'degraded', 0],
+  ] as const) {
+    const verdict = judge(views);
+    assert.deepEqual([verdict.state, verdict.tolerance], [state, tolerance]);
+  }
+});

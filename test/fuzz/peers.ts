@@ -60,7 +60,10 @@ export class PeersTarget {
 
     const status = await honest.ask('callPeer', {
       originId: HONEST,
-      request: { case: 'status', value: { healthMaxAgeMs: 1, isRepairing: false } },
+      request: {
+        case: 'status',
+        value: { healthMaxAgeMs: 1, isRepairing: false, isStopping: false },
+      },
     });
     assert.equal(status?.case, 'callPeerReply', 'another member got no reply');
     await until(

@@ -115,7 +115,9 @@ test('a member without space for a copy of its key space waits for a snapshot', 
   const full = new FaultyDisk();
   full.freeBytes = 1000;
   const disk = full.wrap(new LevelDisk(home.path));
-  assert.equal((await home.start(peers(), {}, { disk })).member.isDamaged, true);
+  const again = (await home.start(peers(), {}, { disk })).member;
+  assert.equal(again.isDamaged, true);
+  assert.ok(again.reporter.describe().findings.some(({ code }) => code === 'WAITING'));
   assert.deepEqual([existsSync(database), existsSync(join(home.path, 'kv-1'))], [true, false]);
 });
 

@@ -3,7 +3,12 @@ import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { CommandKind, decodeCommand, encodeCommand } from '../../src/kv/commands.js';
+import {
+  COMMAND_VERSION,
+  CommandKind,
+  decodeCommand,
+  encodeCommand,
+} from '../../src/kv/commands.js';
 import { emptyStateAt } from '../../src/kv/load.js';
 import { isSuperseded, MemberTable } from '../../src/kv/members.js';
 import { readTimeline } from '../../src/kv/timeline.js';
@@ -227,6 +232,20 @@ function assertKnowsLaterStart({ member }: Started): void {
   assert.equal(acceptsPeer(member), false);
   assert.equal(acceptsPeer(member, { incarnation: LATER }), true);
 }
+
+test('a leader raises no alarm for a member whose superseded clone still follows it', async (t) => {
+  const { member } = await startLeader(t, {}, {}, THREE);
+  for (const id of [2n, 3n]) {
+    const fields = { id, name: `m${id}`, incarnation: LATER, commandVersion: COMMAND_VERSION };
+    await write(member, CommandKind.publishMember, MemberMessage.encode(fields));
+  }
+  await until('all members know the alarm', () => member.kv().commandVersion === COMMAND_VERSION);
+  assert.equal(acceptsPeer(member, { incarnation: { ...LATER, id: 7n }, hasLeader: true }), false);
+  // This peer has really diverged. Its alarm is applied after any alarm for the clone.
+  acceptsPeer(member, { fromId: 3n, knownIncarnation: { number: 9, id: 99n } });
+  await until('the alarm is raised', () => member.reporter.describe().divergedIds.includes(3n));
+  assert.deepEqual(member.reporter.describe().divergedIds, [3n]);
+});
 
 test('flushes applied entries that change no key', async (t) => {
   const started = await startLeader(t, {}, {}, THREE);

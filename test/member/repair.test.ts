@@ -150,7 +150,12 @@ test('a repair prefers the log with the later term to a longer one', async () =>
     const status = MemberStatus.decode(MemberStatus.encode({ lastLogTerm, lastLogIndex }));
     const context = contextWith({ consensus, kv } as object);
     const ask = async (peer: bigint) => (peer === 2n ? status : undefined);
-    const part = new Repair(context, { halt() {} }, { ownRepairs: 0, ask }, () => {});
+    const part = new Repair(
+      context,
+      { halt() {} },
+      { ownRepairs: 0, isolation: undefined, checkIsolation: async () => {}, ask },
+      () => {},
+    );
     return (await part.plan()).refusal;
   };
   assert.match(await refusalBeside(6, 10), /^2 has more recent data/);

@@ -102,8 +102,8 @@ test('the delay of the event loop does not include the interval of its timer', a
  * The metrics in an expression of Prometheus: every name that is not a function, operator or label.
  */
 function metricsIn(expression: string): string[] {
-  const bare = expression.replace(/\{[^}]*\}|\[[^\]]*\]|(by|without) \([^)]*\)/g, ' ');
-  const names = bare.replace(/\b(and|or)\b/g, ' ').match(/\b[a-z_]\w*\b(?!\s*\()/gi) ?? [];
+  const bare = expression.replace(/\{[^}]*\}|\[[^\]]*\]|(by|on|without) \([^)]*\)/g, ' ');
+  const names = bare.replace(/\b(and|unless|or)\b/g, ' ').match(/\b[a-z_]\w*\b(?!\s*\()/gi) ?? [];
   return names.filter((name) => name !== 'up');
 }
 

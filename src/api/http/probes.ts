@@ -46,7 +46,10 @@ export function probes(
   const throwStatus = (thrown: unknown): never => {
     throw new Error(toStatus(thrown, logger).message);
   };
-  const linearizableRead: Check = () => member.linearizableRead().catch(throwStatus);
+  const linearizableRead: Check = async () => {
+    if (member.reporter.isolation) throw new Error(findingText(member.reporter.isolation));
+    await member.linearizableRead().catch(throwStatus);
+  };
   const localRead = async (isExpected: (thrown: unknown) => boolean): Promise<void> => {
     try {
       await promised((done) => member.range(LOCAL_READ, {}, done));

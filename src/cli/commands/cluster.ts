@@ -34,6 +34,7 @@ import {
   onlyAt,
   request,
   send,
+  WaitingError,
   withClient,
   writeResponse,
 } from '../connect.js';
@@ -294,7 +295,9 @@ export async function checkHealth(globals: Globals, endpoint: string) {
     const active = alarms.map(({ alarm }) => `${nameIn(AlarmType, alarm)} `).join('');
     return active === '' ? undefined : `Active Alarm(s): ${active}`;
   }).catch((thrown: unknown) => {
-    if (thrown instanceof ClientError) return explainEndpoint(thrown);
+    if (thrown instanceof ClientError || thrown instanceof WaitingError) {
+      return explainEndpoint(thrown);
+    }
     throw thrown;
   });
   return { endpoint, health: error === undefined, took: took(), error };

@@ -4,7 +4,7 @@ import { asError } from '../../lib/errors.js';
 import { formatPaddedId } from '../../lib/ids.js';
 import type { RepairResponse } from '../../rpc/generated/raftkv.status.js';
 import { defineCommand, type Globals } from '../command.js';
-import { askEach, onlyAt, withClient } from '../connect.js';
+import { askEach, onlyAt, WaitingError, withClient } from '../connect.js';
 import { commandError } from '../failure.js';
 import { toggle } from '../flags.js';
 import { confirm } from '../input.js';
@@ -43,7 +43,8 @@ async function bestEndpoint(globals: Globals, login: RepairLogin): Promise<strin
     withClient(onlyAt(globals, endpoint), (client) => planRepair(client, login));
   const { answers, failures } = await askEach(globals.endpoints, ask);
   const first = answers.find(({ answer }) => answer.refusal === '') ?? answers[0];
-  if (first === undefined) throw asError(failures[0]?.error);
+  const failure = failures.find(({ error }) => error instanceof WaitingError) ?? failures[0];
+  if (first === undefined) throw asError(failure?.error);
   const better = await askEach(first.answer.betterEndpoints, ask);
   return (better.answers.find(({ answer }) => answer.refusal === '') ?? first).endpoint;
 }
@@ -70,6 +71,7 @@ function describeConsequences(plan: RepairResponse): string {
   const fate = isSelfManaged ? 'set their data aside and join again' : 'stop, and keep their data';
   const lines = [
     `These voters do not answer: ${missing.join(', ')}.`,
+    ...plan.gaps.map((gap) => `  ${gap}`),
     `${name} becomes a new cluster, with its data up to revision ${revision}` +
       (unappliedEntries > 0 ? ` and its unapplied log entries (${unappliedEntries}).` : '.'),
     ...(survivors.length > 0

@@ -123,7 +123,10 @@ export class MemberIdentity implements ClusterIdentity {
   ): Promise<void> {
     const { memberId, members, heartbeatIntervalMs } = this.context;
     const timeoutMs = HEARTBEATS_BEFORE_ELECTION * heartbeatIntervalMs;
-    const request = { case: 'status', value: { healthMaxAgeMs: 0, isRepairing: false } } as const;
+    const request = {
+      case: 'status',
+      value: { healthMaxAgeMs: 0, isRepairing: false, isStopping: false },
+    } as const;
     const peers = this.knownMembers.list().filter(({ id }) => id !== memberId);
     const isInitialMember = this.timeline.isOpen && members().length > 0;
     return this.node.abstainDuring(async () => {
@@ -184,8 +187,9 @@ export class MemberIdentity implements ClusterIdentity {
     if (isSuperseded(incarnation, this.latestIncarnation(fromId))) {
       // This member's log contains an entry for a later incarnation of the peer. If the peer
       // nevertheless has a leader, the leader's log must lack that entry, so the two logs have
-      // diverged.
-      if (peer.hasLeader) this.node.onDivergedCluster(fromId);
+      // diverged. A leader cannot conclude that, because the peer may be a clone that followed this
+      // leader until another clone published its incarnation.
+      if (peer.hasLeader && !consensus.isLeader) this.node.onDivergedCluster(fromId);
       return refuse('refused a member, because a later incarnation of it is known');
     }
     return true;

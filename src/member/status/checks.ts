@@ -12,6 +12,8 @@ import { finding, type FindingCode } from './findings.js';
 
 /** A healthy member can be this many entries behind during a burst of writes. */
 const USUAL_LAG = 5_000;
+/** A member may need this long after its start to connect to all of its peers. */
+const CONNECT_SECONDS = 5;
 
 export interface Named {
   readonly id: bigint;
@@ -41,6 +43,8 @@ export interface Cluster extends Reports {
    * majority.
    */
   readonly needed: readonly Named[];
+  /** See `findDisconnected`. */
+  readonly disconnected: readonly (readonly Named[])[];
 }
 
 /**
@@ -147,16 +151,39 @@ function* backups({ reports }: Reports): Generator<Finding> {
  * because no member can be replaced or removed then, and the summary of the cluster's health
  * already gives the remedy.
  */
-function* eachMember({ members, reports, hasMajority }: Cluster): Generator<Finding> {
+function* eachMember({ members, reports, hasMajority, disconnected }: Cluster): Generator<Finding> {
   if (!hasMajority) return;
+  for (const pair of disconnected) {
+    const names = pair.map(shownName).sort().join(' and ');
+    yield finding('VOTERS_DISCONNECTED', `${names} cannot reach each other`, pair);
+  }
   const best = bestInformed(reports);
   for (const member of members) {
     // Skip a member that has diverged, because the usual advice to restart it would not help. Its
     // DIVERGED alarm is reported separately, with the right remedy.
     if (best?.divergedIds.includes(member.id)) continue;
+    if (!member.status && disconnected.flat().includes(member)) continue;
     const problem = memberProblem(member, best?.appliedIndex ?? 0);
     if (problem) yield problem;
   }
+}
+
+/** Returns the pairs of running voters that have no connection to each other. */
+export function findDisconnected(voters: readonly DescribedMember[]): DescribedMember[][] {
+  const lacks = ({ status }: DescribedMember, { id }: Named) =>
+    status?.disconnectedIds.includes(id);
+  const leader = voters.find(({ status }) => status?.health);
+  const running = voters.filter((voter) =>
+    voter.status
+      ? voter.status.uptimeSeconds >= CONNECT_SECONDS
+      : leader && !voter.isUnhealthy && !lacks(leader, voter),
+  );
+  return running.flatMap((one, place) =>
+    running
+      .slice(0, place)
+      .filter((other) => lacks(one, other) || lacks(other, one))
+      .map((other) => [other, one]),
+  );
 }
 
 function memberProblem(member: DescribedMember, appliedIndex: number): Finding | null {
@@ -240,7 +267,7 @@ function* versions({ reports }: Cluster): Generator<Finding> {
  * that does not answer. The check is skipped while a member is down, because a silent address may
  * simply belong to that member.
  */
-function* discovery({ members, reports }: Cluster): Generator<Finding> {
+export function* discovery({ members, reports }: Reports): Generator<Finding> {
   if (reports.length < members.length) return;
   for (const gap of new Set(reports.flatMap(({ status }) => status.discoveryGaps))) {
     const group = reports.filter(({ status }) => status.discoveryGaps.includes(gap));
@@ -260,7 +287,7 @@ export function shownName({ id, name }: Named): string {
   return name || formatId(id);
 }
 
-function listNames(members: readonly Named[]): string {
+export function listNames(members: readonly Named[]): string {
   return members.map(shownName).sort().join(', ');
 }
 

@@ -12,7 +12,7 @@ import type {
 import type { MemberContext } from '../context.js';
 import type { Maintenance } from '../maintenance/maintenance.js';
 import { toMemberRecords } from '../membership/reconfiguration.js';
-import { checkReports } from './checks.js';
+import { checkReports, discovery, listNames } from './checks.js';
 import { finding } from './findings.js';
 import { currentHealth, type HealthCheck } from './health-check.js';
 import { etcdErrors, ownFindings } from './own-findings.js';
@@ -31,6 +31,10 @@ export class StatusReporter {
   discoveryGaps: readonly string[] = [];
   /** The ids of the members that this member cannot find through its `--join` option. */
   undiscoveredIds: readonly bigint[] = [];
+  /** Returns the peers that answer a survey, but that this member must not call (PeerAddresses). */
+  askUndiscovered: (() => Promise<readonly bigint[]>) | undefined;
+  /** The result of `checkIsolation`. It is cleared when this member has a leader. */
+  isolation: Finding | undefined;
   /** Set if the member takes scheduled backups. */
   describeBackups: (() => BackupStatus) | undefined;
   /** Set by runMajorityCheck while this member has no leader and reaches too few voters. */
@@ -46,8 +50,25 @@ export class StatusReporter {
     private readonly healthCheck: HealthCheck,
     /** See `Autopilot.hasVacancy`. */
     private readonly hasVacancy: () => boolean,
+    private readonly applier: { readonly isDamaged: boolean },
   ) {
     this.#startedAt = context.clock.now();
+  }
+
+  get disconnectedIds(): bigint[] {
+    const { memberId, consensus, peerClient } = this.context;
+    return allMemberIds(consensus.configuration).filter(
+      (id) => id !== memberId && peerClient?.isConnected?.(id) === false,
+    );
+  }
+
+  /** Checks whether peers only seem to be down, because this member has not discovered them. */
+  async checkIsolation(): Promise<void> {
+    const ids = await this.askUndiscovered?.();
+    const names = listNames(this.context.members().filter(({ id }) => ids?.includes(id)));
+    const text =
+      'this member has a new address, and cannot find these running members through --join';
+    this.isolation = names ? finding('ISOLATED', `${text}: ${names}`) : undefined;
   }
 
   /** What this member reports about itself in Maintenance.Status and in its metrics. */
@@ -142,8 +163,8 @@ export class StatusReporter {
   async ask(id: bigint, healthMaxAgeMs = 0): Promise<MemberStatus | undefined> {
     const { memberId, consensus, electionTimeoutMs, peerClient } = this.context;
     if (id === memberId) return this.answer(healthMaxAgeMs);
-    const isRepairing = this.ownRepairs > 0;
-    const request = { case: 'status', value: { healthMaxAgeMs, isRepairing } } as const;
+    const value = { healthMaxAgeMs, isRepairing: this.ownRepairs > 0, isStopping: false };
+    const request = { case: 'status', value } as const;
     const isChecking = healthMaxAgeMs > 0 && id === consensus.leaderId;
     const timeoutMs = (isChecking ? 2 : 1) * electionTimeoutMs;
     const reply = await peerClient?.callPeer(id, { originId: memberId, request }, timeoutMs);
@@ -172,6 +193,13 @@ export class StatusReporter {
       isUnhealthy: false,
     };
     const findings = checkReports({ members: kv().members(), reports: [report] });
+    findings.push(...discovery({ members: [report], reports: [report] }));
+    if (
+      consensus.isVoter &&
+      consensus.otherVoters.some((id) => this.disconnectedIds.includes(id))
+    ) {
+      findings.push(finding('VOTERS_DISCONNECTED', 'cannot reach another voter'));
+    }
     const health = currentHealth(consensus);
     if (consensus.leaderId === null && this.isMajorityLost) {
       findings.push(finding('NO_MAJORITY', 'cannot reach a majority of voters'));
@@ -189,6 +217,16 @@ export class StatusReporter {
     const status = this.status();
     const now = clock.now();
     const { freeBytes } = this.maintenance.disk;
+    const findings = ownFindings(
+      this.maintenance,
+      kv().members(),
+      this.undiscoveredIds,
+      this.context.admission.shedCaller,
+    );
+    if (this.isolation) findings.push(this.isolation);
+    if (this.applier.isDamaged) {
+      findings.push(finding('WAITING', 'waiting for a snapshot to replace its damaged data'));
+    }
     return {
       ...status,
       version: VERSION,
@@ -200,12 +238,8 @@ export class StatusReporter {
       uptimeSeconds: seconds(now - this.#startedAt),
       hasVacancy: this.hasVacancy(),
       errors: etcdErrors(this.maintenance),
-      findings: ownFindings(
-        this.maintenance,
-        kv().members(),
-        this.undiscoveredIds,
-        this.context.admission.shedCaller,
-      ),
+      findings,
+      disconnectedIds: this.disconnectedIds,
       secondClusterUrl: this.secondClusterUrl,
       discoveryGaps: this.discoveryGaps,
       backups: this.describeBackups?.(),

@@ -57,15 +57,29 @@ const FINDINGS = {
     'add the missing member to --join. Otherwise, losing disks can cause a split brain; ' +
       'see docs/how-to/self-managed.md, "Add or replace a machine"',
   ],
+  ISOLATED: [
+    'error',
+    'discovery',
+    'fix DNS or --join. If this member is meant to be a separate copy, give it its own peer secret',
+  ],
 
-  DISK_LOW: ['error', 'member', 'free up disk space, or the member may stop'],
+  WAITING: ['error', 'member', ''],
+  DISK_LOW: [
+    'error',
+    'member',
+    'free up disk space, or the member may stop. Look for old data in its folder set-aside',
+  ],
   MEMORY_LOW: ['error', 'member', SPACE],
   REPORTED_ERROR: ['error', 'member', 'see docs/how-to/runbooks.md'],
-  VOTER_DOWN: ['error', 'member', 'restart it, or replace it with `raftkv member replace`'],
+  VOTER_DOWN: [
+    'error',
+    'member',
+    'unless its /readyz says that it waits, restart it, or replace it with `raftkv member replace`',
+  ],
   REPLICA_DOWN: [
     'error',
     'member',
-    'restart it, or start another replica to replace it as a voter',
+    'unless its /readyz says that it waits, restart it, or start another replica to replace it',
   ],
   VOTER_CUT_OFF: ['error', 'member', 'check its log and its connections to its peers'],
   VOTER_STALLED: ['error', 'member', STORING],
@@ -79,6 +93,7 @@ const FINDINGS = {
   SHEDDING_LOAD: ['warning', 'member', 'slow that client down, or give the members more CPU time'],
   LAGGING: ['warning', 'member', 'check its disk and its network'],
 
+  VOTERS_DISCONNECTED: ['error', 'voters', 'check their peer URLs and the network between them'],
   VOTERS_EVEN: ['warning', 'voters', 'add or remove a member'],
   VOTERS_OPTION: [
     'warning',

@@ -2,7 +2,7 @@ import type { DescribedMember } from '../../rpc/generated/raftkv.status.js';
 import type { MemberContext } from '../context.js';
 import { shownName } from './checks.js';
 import type { StatusReporter } from './cluster-status.js';
-import { remedyFor } from './findings.js';
+import { findingText, remedyFor } from './findings.js';
 import { judge } from './verdict.js';
 
 /**
@@ -38,14 +38,17 @@ export async function runMajorityCheck(
     // yet.
     if (consensus.hasActiveLeader() || consensus.log.lastIndex === 0) {
       reporter.isMajorityLost = false;
+      reporter.isolation = undefined;
       dueAt = after(FIRST_REPORT_TIMEOUTS);
     } else if (clock.now() >= dueAt) {
+      await reporter.checkIsolation();
       const members = await reporter.describeMembers();
       const missing = missingVoters(members);
       const isLost = missing.length > 0 && judge(members).summary.code === 'NO_MAJORITY';
       reporter.isMajorityLost = isLost;
       if (isLost && !consensus.isStopped) {
-        const fields = { missing, index: consensus.log.lastIndex, remedy: LOST_MAJORITY_REMEDY };
+        const remedy = reporter.isolation ? findingText(reporter.isolation) : LOST_MAJORITY_REMEDY;
+        const fields = { missing, index: consensus.log.lastIndex, remedy };
         logger.error(fields, 'cannot reach a majority of voters');
       }
       dueAt = after(isLost ? NEXT_REPORT_TIMEOUTS : FIRST_REPORT_TIMEOUTS);

@@ -11,8 +11,8 @@ import type {
   Verdict as Message,
   Zone,
 } from '../../rpc/generated/raftkv.status.js';
-import { checkCluster, counted, shownName } from './checks.js';
-import { finding, type Severity } from './findings.js';
+import { checkCluster, counted, findDisconnected, shownName } from './checks.js';
+import { finding, type Severity, withCode } from './findings.js';
 
 export type Verdict = Message & { readonly summary: Finding };
 
@@ -37,17 +37,31 @@ export function judge(members: readonly DescribedMember[], wantedVoters = 0): Ve
   // too. A member that answers but has no leader is then either partitioned or on another timeline.
   const isPresent = failureTolerance(sets, isLed) >= 0 ? isLed : answers;
   const isHealthy = (member: DescribedMember) => isPresent(member) && !member.isUnhealthy;
-  const survivesLoss = (lost: readonly DescribedMember[]) =>
-    failureTolerance(sets, (voter) => isHealthy(voter) && !lost.includes(voter)) >= 0;
+  const disconnected = findDisconnected(voters);
+  const toleranceWithout = (lost: readonly DescribedMember[]) => {
+    const left = voters.filter((voter) => isHealthy(voter) && !lost.includes(voter));
+    const asLeader = left.map((leader) => {
+      const cutOff = disconnected.filter((pair) => pair.includes(leader)).flat();
+      const reached = left.filter((voter) => voter === leader || !cutOff.includes(voter));
+      return failureTolerance(sets, (voter) => reached.includes(voter));
+    });
+    // The cluster survives N failures if N + 1 voters could each lead it despite N failures.
+    const assured = asLeader.sort((a, b) => b - a).map((own, place) => Math.min(own, place));
+    return Math.max(
+      failureTolerance(sets, () => false),
+      ...assured,
+    );
+  };
+  const survivesLoss = (lost: readonly DescribedMember[]) => toleranceWithout(lost) >= 0;
   const hasMajority = failureTolerance(sets, isPresent) >= 0;
-  const tolerance = failureTolerance(sets, isHealthy);
+  const tolerance = toleranceWithout([]);
   const serves = tolerance >= 0 && voters.some(isLed);
   const isJoint = voters.some(({ voteChange }) => voteChange !== '');
   // The finding VOTERS_NEEDED warns about voters that the cluster cannot afford to lose. Report it
   // only while a voter is unhealthy or the set of voters is changing. Otherwise a healthy cluster
   // of one or two voters would always get this warning, because it can never survive the loss of a
   // voter.
-  const isComplete = voters.every(isHealthy) && !isJoint;
+  const isComplete = voters.every(isHealthy) && !isJoint && disconnected.length === 0;
   const zones = describeZones(members, survivesLoss);
   const findings = checkCluster({
     members,
@@ -56,6 +70,7 @@ export function judge(members: readonly DescribedMember[], wantedVoters = 0): Ve
     hasMajority,
     tolerance,
     zones,
+    disconnected,
     needed: serves && !isComplete ? voters.filter((voter) => !survivesLoss([voter])) : [],
   });
 
@@ -86,7 +101,9 @@ export function judge(members: readonly DescribedMember[], wantedVoters = 0): Ve
     ...(missing.length === 0 ? [] : [notAnswering(missing.map(shownName))]),
     ...(stalled.length === 0 ? [] : [notStoring(stalled.map(shownName))]),
   ].join('; ');
-  const summary = finding(code, message, [...missing, ...stalled]);
+  let summary = finding(code, message, [...missing, ...stalled]);
+  // Do not advise a repair if the missing voters may all be running.
+  if (withCode(findings, 'ISOLATED')) summary = { ...summary, remedy: '' };
   return { state, serves, tolerance, zones, summary, findings };
 }
 

@@ -83,6 +83,16 @@ export const HISTORIES: readonly History[] = [
     firing: { 15: [], 25: ['RaftkvFileDescriptors'] },
   },
   {
+    title: 'a voter is down and returns, but stays cut off; later --join lacks a member',
+    series: {
+      'up{}': '0x20 1x60',
+      'raftkv_finding{code="BACKUPS_WORK",severity="ok"}': '1x80',
+      'raftkv_finding{code="VOTERS_DISCONNECTED",severity="error"}': '1x40 stale',
+      'raftkv_finding{code="UNDISCOVERED",severity="warning"}': '_x50 1x30',
+    },
+    firing: { 15: ['RaftkvMemberDown'], 35: ['RaftkvFinding'], 55: [], 65: ['RaftkvFinding'] },
+  },
+  {
     title: 'all targets disappear',
     series: { 'up{}': '1x5 stale' },
     firing: { 15: [], 17: ['RaftkvMetricsMissing'] },

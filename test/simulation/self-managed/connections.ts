@@ -6,7 +6,10 @@ import { PORT_CLOSED } from './addresses.js';
 import type { MemberProcess } from './clusters.js';
 import type { World } from './world.js';
 
-const STATUS = { case: 'status', value: { healthMaxAgeMs: 0, isRepairing: false } } as const;
+const STATUS = {
+  case: 'status',
+  value: { healthMaxAgeMs: 0, isRepairing: false, isStopping: false },
+} as const;
 let endpoints = 0n;
 
 /** One end of a connection on which both members have accepted each other. */

@@ -11,9 +11,9 @@ import type { Member } from '../../../src/member/member.js';
 import { isDamage, openMemberDisk } from '../../../src/member/member-disk.js';
 import { defaultMemberOptions, type MemberOptions } from '../../../src/member/options.js';
 import type { Disk } from '../../../src/storage/disk.js';
+import { SET_ASIDE } from '../../../src/storage/files.js';
 import { readMemberMarker } from '../../../src/storage/member-store.js';
 import { CHECKPOINT_FILE } from '../../../src/storage/raft-store.js';
-import { SET_ASIDE } from '../../../src/storage/set-aside.js';
 import { SimClock } from '../../../src/testing/simulation/clock.js';
 import { Machine } from '../../../src/testing/simulation/scheduler.js';
 import {
@@ -275,7 +275,8 @@ export class Replica extends Machine {
       discovery: () => ({ discover, describe }),
       describePeer: (url) => describe(url),
       admit: (url, args) => addresses.admit(this, url, args),
-      hasNewAddress: async () => advertised() !== this.url,
+      hasNewAddress: async ({ answers, withOwnId }) =>
+        answers.length + withOwnId.length > 0 && advertised() !== this.url,
     };
   }
 
