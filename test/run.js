@@ -27,6 +27,7 @@ const CLIENTS_TIMEOUT_MS = 3_600_000;
  * and files, the longest first.
  */
 const NIGHTLY = [
+  'repetition',
   'cluster/rollback.slow.test.ts',
   'power-failure',
   'cluster/self-managed.slow.test.ts',

@@ -83,11 +83,11 @@ const STATUSES: Readonly<
   KV_CORRUPT: etcd(Status.DATA_LOSS, 'corrupt cluster'),
   KV_RESTORING: unavailable(RESTORING),
   KV_NOT_CAPABLE: failedPrecondition('etcdserver: not capable'),
-  MEMBER_TIMEOUT: unavailable('etcdserver: request timed out'),
+  MEMBER_TIMEOUT: unavailable(EtcdError.timeout),
   MEMBER_TIMEOUT_LEADER_FAILURE: unavailable(
     'etcdserver: request timed out, possibly due to previous leader failure',
   ),
-  MEMBER_LEADER_CHANGED: unavailable('etcdserver: leader changed'),
+  MEMBER_LEADER_CHANGED: unavailable(EtcdError.leaderChanged),
   MEMBER_NO_LEADER: unavailable(EtcdError.noLeader),
   // etcd defines RESOURCE_EXHAUSTED for this error, but actually sends UNKNOWN.
   MEMBER_TOO_MANY_REQUESTS: TOO_MANY_REQUESTS,

@@ -7,13 +7,19 @@ import { AuthService, type ResponseHeader } from '../rpc/generated/etcdserverpb.
 import type { Input } from '../rpc/message.js';
 import type { Method } from '../rpc/service.js';
 import { Status } from '../rpc/status.js';
-import { type Channel, type ChannelCall, ChannelError, type ChannelStream } from './channel.js';
-import type { Endpoints } from './endpoints.js';
+import {
+  type Channel,
+  type ChannelCall,
+  ChannelError,
+  type ChannelStream,
+  MOVED,
+} from './channel.js';
+import { type Endpoints, MIN_ATTEMPT_MS } from './endpoints.js';
 import {
   aborted,
   checkOptions,
   ClientError,
-  hasReason,
+  isTokenError,
   toClientError,
   unlessAborted,
 } from './errors.js';
@@ -33,7 +39,8 @@ const RETRIES_PER_SUCCESS = 0.1;
  * retried at another member. Later attempts get a larger fraction.
  */
 const FIRST_ATTEMPT_PART = 1 / 3;
-const MIN_ATTEMPT_MS = 200;
+/** For the limit on calls in flight, a request counts as one more call per this many bytes. */
+const BYTES_PER_CALL = 32 * 1024;
 /** The timeout for one authentication. */
 const AUTHENTICATE_MS = 5_000;
 
@@ -43,11 +50,13 @@ export const CALL: Rules<CallOptions> = {
   waitForReady: is.boolean,
   isIdempotent: is.boolean,
   requireLeader: is.boolean,
+  isUrgent: is.boolean,
+  onUnknownOutcome: is.function,
 };
 
 export const NO_HEADER: ResponseHeader = { clusterId: 0n, memberId: 0n, revision: 0, raftTerm: 0 };
 
-type Route = Pick<Method, 'path' | 'local'>;
+type Route = Pick<Method, 'path' | 'local' | 'blocking'>;
 
 /** What all attempts of a call have in common. */
 interface Request<T> {
@@ -60,6 +69,11 @@ interface Request<T> {
    */
   maybeExecuted?: true;
   readonly deadline: number;
+  /** The number of attempts that have timed out. */
+  timeouts: number;
+  /** See `Endpoints.next`. */
+  readonly weight: number;
+  readonly isMovable: boolean;
   /**
    * If true, each attempt is limited to part of the call's remaining time, so that an unresponsive
    * member does not use up the whole timeout. It is set for calls that can be retried at another
@@ -100,12 +114,18 @@ export class Calls {
       waitForReady = false,
     } = options;
     const bytes = method.request.encode(message);
+    const { all } = this.endpoints;
+    const canFailOver = all.length > 1 || (waitForReady && all[0]?.channel.reconnect !== undefined);
+    const isLimited = !options.isUrgent && !method.blocking;
     const request: Request<Answer<Response>> = {
       route: method,
       options,
       isIdempotent,
       deadline: this.clock.now() + timeoutMs,
-      splitsTime: isIdempotent && this.endpoints.all.length > 1,
+      timeouts: 0,
+      weight: isLimited ? 1 + Math.floor(bytes.length / BYTES_PER_CALL) : 0,
+      isMovable: isIdempotent && waitForReady,
+      splitsTime: isIdempotent && canFailOver,
       send: async (channel, call) => {
         const response = await (method.clientStreams
           ? sendOnStream(channel, call, bytes)
@@ -142,24 +162,26 @@ export class Calls {
   }
 
   /**
-   * Opens a stream to the next endpoint, and sends the message `first`. Resolves when the server
-   * ends the stream with status OK. Rejects with ClientError, or with the error that `onMessage`
-   * throws.
-   *
-   * @param onOpen is called with the stream after `first` has been sent. The default callback
-   *   half-closes the stream
+   * Opens a stream to the next endpoint. Resolves when the server ends the stream with status OK.
+   * Rejects with ClientError, or with the error that `onMessage` throws.
    */
   stream(
     route: Route,
     options: CallOptions,
-    first: Uint8Array,
+    onOpen: (stream: ChannelStream, endpoint: string) => void,
     onMessage: (message: Buffer) => void,
-    onOpen?: (stream: ChannelStream) => void,
   ): Promise<void> {
-    const deadline = this.clock.now() + (options.timeoutMs ?? Infinity);
-    const send = (channel: Channel, call: ChannelCall) =>
-      exchange(channel, call, first, onMessage, onOpen);
-    return this.#send({ route, options, isIdempotent: true, deadline, splitsTime: false, send }, 0);
+    return this.#send({
+      route,
+      options,
+      isIdempotent: true,
+      deadline: this.clock.now() + (options.timeoutMs ?? Infinity),
+      timeouts: 0,
+      weight: 0,
+      isMovable: options.isIdempotent === true,
+      splitsTime: false,
+      send: (channel, call) => exchange(channel, call, onOpen, onMessage),
+    });
   }
 
   /**
@@ -170,7 +192,7 @@ export class Calls {
     let failure: ClientError | undefined;
     for (let attempt = 0; attempt < this.endpoints.all.length; attempt++) {
       try {
-        return await this.#send(request, attempt);
+        return await this.#send(request);
       } catch (thrown) {
         if (!canRepeat(thrown) || thrown.reason === 'TOO_MANY_REQUESTS') throw thrown;
         // Do not replace a "no leader" error with a later error, because the lack of a leader also
@@ -185,20 +207,23 @@ export class Calls {
   /**
    * Sends the request to the next endpoint, with the token of the user. Rejects with ClientError.
    */
-  async #send<T>(request: Request<T>, attempt: number): Promise<T> {
-    const { route, options, isIdempotent, deadline } = request;
+  async #send<T>(request: Request<T>): Promise<T> {
+    const { route, options, isIdempotent, deadline, weight } = request;
     const { signal, requireLeader = !route.local } = options;
-    const endpoint = await this.endpoints.next(signal, deadline - this.clock.now());
+    const endpoint = await this.endpoints.next(weight, deadline, signal);
+    const sentAt = this.clock.now();
     const { channel } = endpoint;
     const login = this.authenticator?.token(channel);
     try {
       const token = login && (await unlessAborted(login, signal));
-      const timeoutMs = this.#attemptTimeoutMs(request, attempt);
+      const timeoutMs = this.#attemptTimeoutMs(request);
       return await request.send(channel, {
         path: route.path,
         timeoutMs,
         signal,
         requireLeader,
+        isBlocking: route.blocking,
+        isMovable: request.isMovable,
         token,
       });
     } catch (thrown) {
@@ -206,21 +231,28 @@ export class Calls {
       if (signal?.aborted && thrown instanceof ChannelError) {
         failure = aborted(channel.endpoint, signal, failure.maybeApplied);
       }
-      if (toClientError(thrown, channel.endpoint, true).maybeApplied) request.maybeExecuted = true;
-      this.endpoints.onFailure(endpoint, failure);
+      if (toClientError(thrown, channel.endpoint, true).maybeApplied) {
+        request.maybeExecuted = true;
+        options.onUnknownOutcome?.();
+      }
+      if (failure.code === 'CLIENT_TIMEOUT') request.timeouts++;
+      if (thrown !== MOVED) this.endpoints.onFailure(endpoint, failure, sentAt);
       if (!login || !this.authenticator?.canRenew(failure, login)) throw failure;
       throw new ClientError('CLIENT_UNAVAILABLE', failure.message, {
         endpoint: channel.endpoint,
         retryable: true,
       });
+    } finally {
+      endpoint.inFlight.leave(weight);
     }
   }
 
-  #attemptTimeoutMs({ deadline, splitsTime }: Request<unknown>, attempt: number): number {
+  #attemptTimeoutMs({ deadline, splitsTime, timeouts }: Request<unknown>): number {
     const leftMs = deadline - this.clock.now();
-    if (!splitsTime) return leftMs;
+    // After a timeout at each endpoint, it is more likely that the request itself takes long.
+    if (!splitsTime || timeouts >= this.endpoints.all.length) return leftMs;
     const partMs =
-      (leftMs === Infinity ? this.commandTimeoutMs : leftMs) * FIRST_ATTEMPT_PART * 2 ** attempt;
+      (leftMs === Infinity ? this.commandTimeoutMs : leftMs) * FIRST_ATTEMPT_PART * 2 ** timeouts;
     return Math.min(leftMs, Math.max(partMs, MIN_ATTEMPT_MS));
   }
 }
@@ -249,8 +281,7 @@ export class Authenticator {
    * @param used the promise that `token()` returned for the failed call
    */
   canRenew(error: ClientError, used: Promise<string | undefined>): boolean {
-    const isTokenError = hasReason(error, 'INVALID_AUTH_TOKEN', 'AUTH_OLD_REVISION', 'USER_EMPTY');
-    if ('token' in this.login || !isTokenError) return false;
+    if ('token' in this.login || !isTokenError(error)) return false;
     if (used === this.#token) this.#token = null;
     return true;
   }
@@ -295,26 +326,31 @@ function withHeader<Response>(response: Response): Answer<Response> {
     : answer;
 }
 
-/** Sends one request on a stream, and returns the response. */
-async function sendOnStream(
-  channel: Channel,
-  call: ChannelCall,
-  request: Uint8Array,
-): Promise<Buffer> {
-  let response: Buffer | undefined;
-  await exchange(channel, call, request, (message) => (response ??= message));
-  if (response === undefined) {
-    throw new ChannelError(Status.UNAVAILABLE, 'the server ended the stream');
-  }
-  return response;
+/**
+ * Sends one request on a stream, and returns the response. etcd's gRPC proxy ends a stream with an
+ * error as soon as it is half-closed. So this function half-closes only after the response, and
+ * ignores the status.
+ */
+function sendOnStream(channel: Channel, call: ChannelCall, request: Uint8Array): Promise<Buffer> {
+  return new Promise((resolve, reject) => {
+    const stream = channel.stream(call, {
+      onMessage(response) {
+        resolve(response);
+        stream.end();
+      },
+      onEnd: (error) => reject(error ?? NO_RESPONSE),
+    });
+    stream.send(request);
+  });
 }
+
+const NO_RESPONSE = new ChannelError(Status.UNAVAILABLE, 'the server ended the stream');
 
 function exchange(
   channel: Channel,
   call: ChannelCall,
-  first: Uint8Array,
+  onOpen: (stream: ChannelStream, endpoint: string) => void,
   onMessage: (message: Buffer) => void,
-  onOpen = (stream: ChannelStream) => stream.end(),
 ): Promise<void> {
   return new Promise((resolve, reject) => {
     const stream = channel.stream(call, {
@@ -328,7 +364,6 @@ function exchange(
       },
       onEnd: (error) => (error === null ? resolve() : reject(error)),
     });
-    stream.send(first);
-    onOpen(stream);
+    onOpen(stream, channel.endpoint);
   });
 }

@@ -1,3 +1,5 @@
+import { Status } from '../rpc/status.js';
+
 /** The error of a failed call, with the gRPC status code and the server's message. */
 export class ChannelError extends Error {
   constructor(
@@ -6,6 +8,15 @@ export class ChannelError extends Error {
   ) {
     super(message);
   }
+}
+
+/** Ends a call that can continue on a new connection. The endpoint has not failed. */
+export const MOVED = new ChannelError(Status.UNAVAILABLE, 'the connection was replaced');
+
+/** Whether a call has failed with an answer that shows that the member is working. */
+export function isAnswer(thrown: unknown): boolean {
+  if (!(thrown instanceof ChannelError)) return false;
+  return thrown.status !== Status.UNAVAILABLE && thrown.status !== Status.DEADLINE_EXCEEDED;
 }
 
 export interface ChannelCall {
@@ -19,6 +30,10 @@ export interface ChannelCall {
    * fails the call or ends the stream.
    */
   readonly requireLeader?: boolean | undefined;
+  /** Whether the call waits for an event, such as the release of a lock. */
+  readonly isBlocking?: boolean | undefined;
+  /** Whether the caller repeats the call if `reconnect` ends it with `MOVED`. */
+  readonly isMovable?: boolean;
   /** The token of the authenticated user. It is sent in the metadata field `token`. */
   readonly token?: string | undefined;
 }
@@ -65,6 +80,11 @@ export interface Channel {
   unary(call: ChannelCall, request: Uint8Array): Promise<Buffer>;
   /** Throws ClientError or ChannelError if the stream cannot be opened. */
   stream(call: ChannelCall, listener: ChannelStreamListener): ChannelStream;
+  /**
+   * Looks for a member with a leader behind the same endpoint, and sends later calls there. A
+   * channel that always reaches the same member lacks this method.
+   */
+  reconnect?(): void;
   /** Cancels all calls and streams. Later calls fail. */
   close(): void;
 }

@@ -100,12 +100,13 @@ export abstract class Client {
    * exist.
    */
   leaseRevoke(ID: bigint, call?: CallOptions): Promise<Answer<LeaseRevokeResponse>> {
-    return this.call(LeaseService.LeaseRevoke, { ID }, call);
+    return this.call(LeaseService.LeaseRevoke, { ID }, { isUrgent: true, ...call });
   }
 
   /** Renews the lease once. A TTL of 0 in the response means that the lease does not exist. */
   leaseKeepAlive(ID: bigint, call?: CallOptions): Promise<Answer<LeaseKeepAliveResponse>> {
-    return this.call(LeaseService.LeaseKeepAlive, { ID }, { isIdempotent: true, ...call });
+    const options = { isIdempotent: true, isUrgent: true, ...call };
+    return this.call(LeaseService.LeaseKeepAlive, { ID }, options);
   }
 
   /**

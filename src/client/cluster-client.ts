@@ -5,7 +5,7 @@ import { type Random, SystemRandom } from '../lib/random.js';
 import type { Input } from '../rpc/message.js';
 import type { Method } from '../rpc/service.js';
 import { Authenticator, CALL, Calls } from './calls.js';
-import type { Channel } from './channel.js';
+import type { Channel, ChannelStream } from './channel.js';
 import { Client } from './client.js';
 import { Endpoints } from './endpoints.js';
 import { aborted, checkOptions } from './errors.js';
@@ -18,6 +18,7 @@ import type {
   Watcher,
   WatchRequestOptions,
 } from './types.js';
+import { WatchStream } from './watch-stream.js';
 import { ResumingWatcher } from './watcher.js';
 
 /** The options that all kinds of clients accept. */
@@ -47,7 +48,7 @@ const AUTH = rule('{ username, password } or { token } with string values', (val
 
 const WATCH: Rules<WatchRequestOptions> = {
   rangeEnd: is.bytes,
-  startRevision: is.number,
+  startRevision: is.integer,
   prevKv: is.boolean,
   noPut: is.boolean,
   noDelete: is.boolean,
@@ -66,6 +67,7 @@ export const CLUSTER_CLIENT: Rules<ClusterClientOptions> = {
 /** A client that switches to another member when the member that it uses fails. */
 export class ClusterClient extends Client {
   readonly #calls: Calls;
+  readonly #watches: WatchStream;
   readonly #closed = new AbortController();
 
   /**
@@ -91,6 +93,7 @@ export class ClusterClient extends Client {
       auth && new Authenticator(auth),
       commandTimeoutMs,
     );
+    this.#watches = new WatchStream(this.#calls);
   }
 
   get closed(): AbortSignal {
@@ -121,17 +124,23 @@ export class ClusterClient extends Client {
   ): Promise<void> {
     checkOptions('receive', options, CALL);
     const onMessage = (message: Buffer): void => onResponse(method.response.decode(message));
-    return this.#calls.stream(method, options, method.request.encode(request), onMessage);
+    const bytes = method.request.encode(request);
+    const onOpen = (stream: ChannelStream): void => {
+      stream.send(bytes);
+      stream.end();
+    };
+    return this.#calls.stream(method, options, onOpen, onMessage);
   }
 
   override watch(key: Bytes, options: WatchRequestOptions = {}): Watcher {
     checkOptions('watch', options, WATCH);
     if (this.closed.aborted) throw aborted('');
-    return new ResumingWatcher(this.#calls, this.closed, key, options);
+    return new ResumingWatcher(this.#watches, this.closed, key, options);
   }
 
   override close(): void {
     this.#closed.abort();
+    this.#watches.stop();
     for (const { channel } of this.#calls.endpoints.all) channel.close();
   }
 }

@@ -1,9 +1,9 @@
 import type { Clock } from '../lib/clock.js';
 import { groupBy } from '../lib/group-by.js';
+import { Limiter } from '../lib/limiter.js';
 import { MaintenanceService } from '../rpc/generated/etcdserverpb.js';
-import { Status } from '../rpc/status.js';
-import { type Channel, ChannelError } from './channel.js';
-import { ClientError, unreachable } from './errors.js';
+import { type Channel, isAnswer } from './channel.js';
+import { aborted, ClientError, notSentInTime, unreachable } from './errors.js';
 
 /**
  * If the client has not connected to an endpoint within this time, it tries the next endpoint in
@@ -17,9 +17,17 @@ const MAX_SLOW_DIAL_MS = 30_000;
  * between probes of an endpoint that is down.
  */
 const AVOID_MS = 1_000;
-const NO_ANSWER: readonly number[] = [Status.UNAVAILABLE, Status.DEADLINE_EXCEEDED];
+/**
+ * The maximum number of calls in flight per endpoint. Further calls wait in the client, where they
+ * need little memory, and where lease renewals and lock releases can overtake them.
+ */
+const MAX_CALLS_IN_FLIGHT = 256;
+/** A member that has not answered within a shorter time may still be healthy. */
+export const MIN_ATTEMPT_MS = 200;
+/** The minimum time between two replacements of an endpoint's connection. */
+const RECONNECT_INTERVAL_MS = 500;
 
-/** One member, and what the client knows about its health. */
+/** One address, and what the client knows about its health. */
 class Endpoint {
   /** The client prefers other endpoints until the clock reaches this time. */
   avoidUntil = -Infinity;
@@ -28,8 +36,12 @@ class Endpoint {
    * avoids the endpoint until a probe succeeds.
    */
   isDown = false;
+  reconnectedAt = -Infinity;
 
-  constructor(readonly channel: Channel) {}
+  constructor(
+    readonly channel: Channel,
+    readonly inFlight: Limiter,
+  ) {}
 }
 
 /** Selects an endpoint for each attempt, round-robin, and avoids endpoints that just failed. */
@@ -46,22 +58,43 @@ export class Endpoints {
     if (channels.length === 0) {
       throw new ClientError('CLIENT_BAD_ENDPOINT', 'no endpoint is given; pass one as host:port');
     }
-    this.all = channels.map((channel) => new Endpoint(channel));
+    this.all = channels.map(
+      (channel) => new Endpoint(channel, new Limiter(clock, MAX_CALLS_IN_FLIGHT)),
+    );
   }
 
   /**
-   * Returns the endpoint for the next attempt, and connects to it first if necessary. Rejects with
-   * CLIENT_ABORTED or CLIENT_UNREACHABLE.
+   * Returns the endpoint for the next attempt, once it is connected and has room for the call. The
+   * caller must call `inFlight.leave(weight)` afterwards. Rejects with CLIENT_ABORTED,
+   * CLIENT_UNREACHABLE or CLIENT_TIMEOUT.
+   *
+   * @param weight the number of calls that this call counts as. With 0, it never waits for others
    */
-  next(signal: AbortSignal | undefined, leftMs: number): Endpoint | Promise<Endpoint> {
+  async next(weight: number, deadline: number, signal?: AbortSignal): Promise<Endpoint> {
+    for (;;) {
+      const endpoint = await this.#select(signal, deadline - this.clock.now());
+      const { channel, inFlight, isDown: wasDown } = endpoint;
+      if (weight === 0 || inFlight.tryEnter(weight)) return endpoint;
+      if (await inFlight.enter(weight, deadline, signal)) {
+        const hasFailed = !channel.isConnected || (endpoint.isDown && !wasDown);
+        if (!hasFailed && this.clock.now() < deadline) return endpoint;
+        inFlight.leave(weight);
+      }
+      if (signal?.aborted) throw aborted(channel.endpoint, signal);
+      if (this.clock.now() >= deadline) throw notSentInTime(channel.endpoint);
+    }
+  }
+
+  #select(signal: AbortSignal | undefined, leftMs: number): Endpoint | Promise<Endpoint> {
     const turn = this.#turn++ % this.all.length;
     const endpoint = this.all[turn] as Endpoint;
-    const isReady =
-      endpoint.channel.isConnected && !endpoint.isDown && endpoint.avoidUntil <= this.clock.now();
+    const isPreferred = this.all.length === 1 || this.#isHealthy(endpoint);
+    const isReady = isPreferred && endpoint.channel.isConnected;
     return isReady && !signal?.aborted ? endpoint : this.#connect(turn, signal, leftMs);
   }
 
   async #connect(turn: number, signal: AbortSignal | undefined, leftMs: number): Promise<Endpoint> {
+    const begunAt = this.clock.now();
     const timeoutMs = Math.max(0, Math.min(this.dialTimeoutMs, leftMs));
     const maxMs = Math.min(MAX_SLOW_DIAL_MS, leftMs);
     const dials: Promise<Endpoint>[] = [];
@@ -72,15 +105,43 @@ export class Endpoints {
       if (signal?.aborted) break;
       this.#setDown(endpoint);
     }
-    return Promise.any(dials).catch(({ errors }: AggregateError) =>
-      rethrow(errors as ClientError[]),
-    );
+    return Promise.any(dials).catch(({ errors }: AggregateError) => {
+      if (this.#hasWaited(begunAt)) this.#reconnect(this.all[turn] as Endpoint, begunAt);
+      return rethrow(errors as ClientError[]);
+    });
   }
 
   /** Records that a call failed. Depending on the error, the client then avoids the endpoint. */
-  onFailure(endpoint: Endpoint, { code }: ClientError): void {
-    if (code === 'CLIENT_TIMEOUT' || code === 'CLIENT_UNREACHABLE') this.#setDown(endpoint);
-    else if (code === 'CLIENT_UNAVAILABLE') this.#avoid(endpoint);
+  onFailure(endpoint: Endpoint, { code }: ClientError, sentAt: number): void {
+    if (code === 'CLIENT_TIMEOUT' || code === 'CLIENT_UNREACHABLE') {
+      this.#setDown(endpoint);
+      if (this.#hasWaited(sentAt)) this.#reconnect(endpoint, sentAt);
+    } else if (code === 'CLIENT_UNAVAILABLE') {
+      this.#avoid(endpoint);
+      if (endpoint.channel.isConnected) this.#reconnect(endpoint, sentAt);
+    }
+  }
+
+  #hasWaited(since: number): boolean {
+    return this.clock.now() - since >= MIN_ATTEMPT_MS;
+  }
+
+  #isHealthy({ isDown, avoidUntil }: Endpoint): boolean {
+    return !isDown && avoidUntil <= this.clock.now();
+  }
+
+  /**
+   * If no endpoint is healthy, looks for another member behind this one, which may be a load
+   * balancer or a name with several addresses.
+   * @param usedAt when the failed attempt began. It says nothing about a later connection
+   */
+  #reconnect(endpoint: Endpoint, usedAt: number): void {
+    const { reconnectedAt, channel } = endpoint;
+    const now = this.clock.now();
+    if (usedAt < reconnectedAt || now < reconnectedAt + RECONNECT_INTERVAL_MS) return;
+    if (this.all.some((one) => this.#isHealthy(one))) return;
+    endpoint.reconnectedAt = now;
+    channel.reconnect?.();
   }
 
   #setDown(endpoint: Endpoint): void {
@@ -133,7 +194,7 @@ export class Endpoints {
       await endpoint.channel.ready(this.dialTimeoutMs);
       await endpoint.channel.unary({ path, timeoutMs: this.dialTimeoutMs }, request.encode({}));
     } catch (thrown) {
-      if (!(thrown instanceof ChannelError) || NO_ANSWER.includes(thrown.status)) return;
+      if (!isAnswer(thrown)) return;
     }
     endpoint.isDown = false;
   }

@@ -133,14 +133,20 @@ const NOT_APPLIED = [
 ];
 
 /**
- * Messages which mean that the request was definitely rejected, although etcd sends them with the
- * status UNKNOWN.
+ * etcd sends some errors with the status UNKNOWN, and its gRPC proxy does so with most. These
+ * messages mean that the member cannot serve at the moment.
  */
+const OUTAGES = [
+  ...NOT_APPLIED,
+  EtcdError.timeout,
+  EtcdError.leaderChanged,
+  EtcdError.stopped,
+  // etcd sends this text if a lease renewal reaches a member that has just lost its leader.
+  'not a primary lessor',
+];
+
+/** These messages, and all that have a `reason`, mean that the request was definitely rejected. */
 const REJECTIONS = new Set<string>([
-  EtcdError.tooManyRequests,
-  EtcdError.notEnoughStarted,
-  EtcdError.emptyKey,
-  EtcdError.leaseNotFound,
   'election: no leader',
   'election: not leader',
   '"leader" field must be provided',
@@ -149,6 +155,19 @@ const REJECTIONS = new Set<string>([
 /** Whether a member has refused a call for one of these reasons. */
 export function hasReason(thrown: unknown, ...reasons: readonly ClientErrorReason[]): boolean {
   return thrown instanceof ClientError && thrown.reason !== null && reasons.includes(thrown.reason);
+}
+
+/** Whether a call was refused because its token is missing or outdated. */
+export function isTokenError(thrown: unknown): boolean {
+  return hasReason(thrown, 'INVALID_AUTH_TOKEN', 'AUTH_OLD_REVISION', 'USER_EMPTY');
+}
+
+/** Returns the error for a call that timed out while it waited for the client's earlier calls. */
+export function notSentInTime(endpoint: string): ClientError {
+  const message =
+    "the call was not sent in time, because this client's earlier calls have not ended: " +
+    'make fewer calls at once, or raise timeoutMs';
+  return new ClientError('CLIENT_TIMEOUT', message, { endpoint, retryable: true });
 }
 
 /**
@@ -213,9 +232,8 @@ function classify(status: number, text: string): ClientErrorCode {
     case Status.UNKNOWN:
       // etcd's Lock and Election services report an exceeded deadline with the status UNKNOWN.
       if (text === 'context deadline exceeded') return 'CLIENT_TIMEOUT';
-      // etcd sends this text if a lease renewal reaches a member that has just lost its leader.
-      if (text === 'not a primary lessor') return 'CLIENT_UNAVAILABLE';
-      return REJECTIONS.has(text) ? 'CLIENT_REJECTED' : 'CLIENT_FAILED';
+      if (OUTAGES.some((start) => text.startsWith(start))) return 'CLIENT_UNAVAILABLE';
+      return REJECTIONS.has(text) || findReason(text) ? 'CLIENT_REJECTED' : 'CLIENT_FAILED';
     case Status.INTERNAL:
     case Status.ABORTED:
     case Status.DATA_LOSS:

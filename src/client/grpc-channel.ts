@@ -1,18 +1,20 @@
+import { randomInt } from 'node:crypto';
 import * as grpc from '@grpc/grpc-js';
+import { SystemClock } from '../lib/clock.js';
 import { isResolving } from '../lib/names.js';
-import { onAnyAbort } from '../lib/on-abort.js';
-import { MaintenanceService } from '../rpc/generated/etcdserverpb.js';
-import { Status } from '../rpc/status.js';
+import { onAbort } from '../lib/on-abort.js';
+import { AuthService, MaintenanceService } from '../rpc/generated/etcdserverpb.js';
 import { TlsChannelCredentials } from '../tls/channel-credentials.js';
 import {
   type Channel,
   type ChannelCall,
-  ChannelError,
   type ChannelStream,
   type ChannelStreamListener,
+  isAnswer,
 } from './channel.js';
 import { aborted, CLIENT_PORT_HINT, ClientError, unlessAborted, unreachable } from './errors.js';
-import { toGrpcTarget } from './grpc-resolver.js';
+import { GrpcConnection } from './grpc-connection.js';
+import { FIRST_ADDRESS, toGrpcTarget } from './grpc-resolver.js';
 import { createTlsSource, type TlsOptions } from './tls-options.js';
 
 /**
@@ -28,6 +30,11 @@ const KEEPALIVE_TIMEOUT_MS = 3_000;
 const CONNECTION_ERROR_MS = 2_000;
 /** How often a connection attempt checks whether it is still waiting for a DNS lookup. */
 const LOOKUP_POLL_MS = 250;
+/**
+ * A load balancer can send a new connection to the same member. So `reconnect` dials several times,
+ * and waits this long after each dial. Earlier dials continue meanwhile.
+ */
+const DIAL_WAITS_MS = [200, 200, 400, 400, 800, 1_000];
 
 const CHANNEL_OPTIONS: grpc.ClientOptions = {
   // No limit here, because the server already limits the size of responses.
@@ -35,6 +42,7 @@ const CHANNEL_OPTIONS: grpc.ClientOptions = {
   // Disable gRPC's own retries, because calls.ts decides which calls can be repeated.
   'grpc.enable_retries': 0,
   'grpc.enable_http_proxy': 0,
+  'grpc.enable_channelz': 0,
   'grpc.initial_reconnect_backoff_ms': 100,
   'grpc.max_reconnect_backoff_ms': 1_000,
   'grpc.use_local_subchannel_pool': 1,
@@ -43,13 +51,17 @@ const CHANNEL_OPTIONS: grpc.ClientOptions = {
   'grpc.keepalive_timeout_ms': KEEPALIVE_TIMEOUT_MS,
 };
 
-const asIs = (bytes: Uint8Array): Buffer => bytes as Buffer;
-
 /** A gRPC connection to one endpoint. Connects at the first call. */
 export class GrpcChannel implements Channel {
-  readonly #client: grpc.Client;
   readonly #host: string;
   readonly #closed = new AbortController();
+  readonly #open: (options?: grpc.ChannelOptions) => GrpcConnection;
+  #connection: GrpcConnection;
+  #isReconnecting = false;
+  /** New calls wait for the first dial of `reconnect`, which usually finds a working member. */
+  #firstDial: Promise<void> | null = null;
+  /** Random, so that the clients of a failed member do not all move to the same address. */
+  #firstAddress = randomInt(2 ** 16);
 
   /**
    * @param tls the TLS settings. They apply to https endpoints and to endpoints without a scheme
@@ -71,12 +83,18 @@ export class GrpcChannel implements Channel {
           })
         : grpc.credentials.createInsecure();
     this.#host = host;
-    this.#client = new grpc.Client(target, credentials, CHANNEL_OPTIONS);
+    this.#open = (options) =>
+      new GrpcConnection(
+        new grpc.Client(target, credentials, { ...CHANNEL_OPTIONS, ...options }),
+        this.#closed.signal,
+        () => this.reconnect(),
+      );
+    this.#connection = this.#open();
   }
 
   get isConnected(): boolean {
-    if (this.#closed.signal.aborted) return false;
-    return this.#client.getChannel().getConnectivityState(false) === grpc.connectivityState.READY;
+    if (this.#closed.signal.aborted || this.#firstDial) return false;
+    return this.#connection.isConnected;
   }
 
   /**
@@ -86,10 +104,11 @@ export class GrpcChannel implements Channel {
   async ready(timeoutMs: number, signal?: AbortSignal, maxMs = timeoutMs): Promise<void> {
     let deadline = Date.now() + timeoutMs;
     const lastDeadline = Date.now() + Math.max(timeoutMs, maxMs);
+    if (this.#firstDial) await unlessAborted(this.#firstDial, signal);
     for (;;) {
       if (this.#closed.signal.aborted) throw aborted(this.endpoint);
       if (signal?.aborted) throw aborted(this.endpoint, signal);
-      const channel = this.#client.getChannel();
+      const { channel } = this.#connection;
       const state = channel.getConnectivityState(true);
       if (state === grpc.connectivityState.READY) return;
       if (state === grpc.connectivityState.TRANSIENT_FAILURE) {
@@ -110,73 +129,54 @@ export class GrpcChannel implements Channel {
   }
 
   unary(call: ChannelCall, request: Uint8Array): Promise<Buffer> {
-    return new Promise((resolve, reject) => {
-      if (this.#isOver(call)) throw CANCELLED;
-      const onEnd = (failure: grpc.ServiceError | null, response?: Buffer): void => {
-        release();
-        if (response !== undefined) return resolve(response);
-        const { code = Status.INTERNAL, details = 'the response is missing' } = failure ?? {};
-        // etcd 3.7 cancels a call at its deadline, sometimes before the client's own timer fires.
-        // Report such a cancellation as a timeout.
-        const isLate = failure?.code === grpc.status.CANCELLED && !this.#isOver(call);
-        reject(new ChannelError(isLate ? Status.DEADLINE_EXCEEDED : code, details));
-      };
-      const active = this.#client.makeUnaryRequest(
-        call.path,
-        asIs,
-        asIs,
-        request,
-        createMetadata(call),
-        { deadline: Date.now() + call.timeoutMs },
-        onEnd,
-      );
-      const release = this.#cancelAtEnd(active, call);
-    });
+    return this.#connection.unary(call, request);
   }
 
   stream(call: ChannelCall, listener: ChannelStreamListener): ChannelStream {
-    if (this.#isOver(call)) throw CANCELLED;
-    const active = this.#client.makeBidiStreamRequest(call.path, asIs, asIs, createMetadata(call), {
-      deadline: Date.now() + call.timeoutMs,
-    });
-    const release = this.#cancelAtEnd(active, call);
-    let isOver = false;
-    active.on('data', (message: Buffer) => {
-      if (!isOver) listener.onMessage(message);
-    });
-    // Ignore the error event, because the status event reports the same errors.
-    active.on('error', () => undefined);
-    active.on('status', ({ code, details }: grpc.StatusObject) => {
-      release();
-      if (!isOver) listener.onEnd(code === grpc.status.OK ? null : new ChannelError(code, details));
-      isOver = true;
-    });
-    return {
-      send: (message) => isOver || active.write(message),
-      end: () => void active.end(),
-      cancel: () => {
-        isOver = true;
-        cancelTwice(active);
-      },
-    };
+    return this.#connection.stream(call, listener);
+  }
+
+  reconnect(): void {
+    if (this.#isReconnecting) return;
+    this.#isReconnecting = true;
+    void this.#reconnect().finally(() => (this.#isReconnecting = false));
   }
 
   close(): void {
     if (this.#closed.signal.aborted) return;
     this.#closed.abort();
-    this.#client.close();
+    this.#connection.retire();
   }
 
-  #isOver({ signal }: ChannelCall): boolean {
-    return this.#closed.signal.aborted || signal?.aborted === true;
+  /** Keeps the old connection if no dial succeeds, for example while DNS is down. */
+  async #reconnect(): Promise<void> {
+    const over = new AbortController();
+    const removeListener = onAbort(this.#closed.signal, () => over.abort(null));
+    for (const [position, waitMs] of DIAL_WAITS_MS.entries()) {
+      if (over.signal.aborted) break;
+      const dial = this.#dial(over);
+      const waited = new SystemClock().sleep(waitMs, over.signal);
+      if (position === 0) {
+        this.#firstDial = Promise.race([dial, waited]).finally(() => (this.#firstDial = null));
+      }
+      await waited;
+    }
+    over.abort(null);
+    removeListener();
   }
 
-  /**
-   * Cancels the call when its signal fires, or when the channel is closed. Returns a function that
-   * removes the listeners.
-   */
-  #cancelAtEnd(active: grpc.Call, { signal }: ChannelCall): () => void {
-    return onAnyAbort([this.#closed.signal, signal], () => cancelTwice(active));
+  /** Opens a connection. If its member has a leader, switches to it and aborts `over`. */
+  async #dial(over: AbortController): Promise<void> {
+    const { signal } = over;
+    const connection = this.#open({ [FIRST_ADDRESS]: this.#firstAddress++ });
+    // This method needs no token, and only a member that reaches the majority answers it.
+    const { path } = AuthService.AuthStatus;
+    const call = { path, timeoutMs: Infinity, requireLeader: true, signal };
+    const isWorking = await connection.unary(call, Buffer.alloc(0)).then(() => true, isAnswer);
+    if (!isWorking || signal.aborted) return connection.retire();
+    this.#connection.retire();
+    this.#connection = connection;
+    over.abort(null);
   }
 
   /**
@@ -194,24 +194,6 @@ export class GrpcChannel implements Channel {
       /Last error: (?:Error: )?(.*?)(?:\. Resolution note:.*)?$/s.exec(text)?.[1] ?? text,
     );
   }
-}
-
-const CANCELLED = new ChannelError(Status.CANCELLED, 'the call was cancelled before it was sent');
-
-/**
- * Cancels a call now and again a little later. The second cancellation is needed because grpc-js
- * sends a call a few microtasks after creating it, even if the call was cancelled in between.
- */
-function cancelTwice(call: grpc.Call): void {
-  call.cancel();
-  setImmediate(() => call.cancel());
-}
-
-function createMetadata(call: ChannelCall): grpc.Metadata {
-  const metadata = new grpc.Metadata();
-  if (call.requireLeader) metadata.set('hasleader', 'true');
-  if (call.token !== undefined) metadata.set('token', call.token);
-  return metadata;
 }
 
 /**

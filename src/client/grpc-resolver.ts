@@ -1,8 +1,13 @@
 import { isIP } from 'node:net';
-import { experimental, Metadata, status } from '@grpc/grpc-js';
+import { type ChannelOptions, experimental, Metadata, status } from '@grpc/grpc-js';
 import { resolveHost } from '../lib/names.js';
 
 const SCHEME = 'raftkv';
+/**
+ * A channel option that selects which of a name's addresses is tried first. Consecutive numbers
+ * select different addresses. By default, the order is the one that DNS returns.
+ */
+export const FIRST_ADDRESS = 'raftkv.first_address';
 /**
  * The minimum time between two DNS lookups. grpc-js requests a new lookup after each failed
  * connection attempt.
@@ -29,6 +34,7 @@ class NameResolver implements experimental.Resolver {
   constructor(
     private readonly target: experimental.GrpcUri,
     private readonly listener: experimental.ResolverListener,
+    private readonly options: ChannelOptions,
   ) {}
 
   static getDefaultAuthority(target: experimental.GrpcUri): string {
@@ -59,11 +65,20 @@ class NameResolver implements experimental.Resolver {
     this.#running = null;
   }
 
+  #inOrder(hosts: readonly string[]): readonly string[] {
+    const first: unknown = this.options[FIRST_ADDRESS];
+    if (typeof first !== 'number') return hosts;
+    const sorted = hosts.toSorted();
+    return [...sorted.splice(first % sorted.length), ...sorted];
+  }
+
   #resolve(signal: AbortSignal): Promise<Result> {
     const { host = '', port = 0 } = experimental.splitHostPort(this.target.path) ?? {};
     return resolveHost(host, signal).then(
       (hosts) =>
-        experimental.statusOrFromValue(hosts.map((host) => ({ addresses: [{ host, port }] }))),
+        experimental.statusOrFromValue(
+          this.#inOrder(hosts).map((host) => ({ addresses: [{ host, port }] })),
+        ),
       ({ message: details }: Error) =>
         experimental.statusOrFromError({
           code: status.UNAVAILABLE,

@@ -41,6 +41,16 @@ export interface CallOptions {
    * `status`, which a member answers without involving other members.
    */
   readonly requireLeader?: boolean;
+  /**
+   * If true, the call does not wait for the client's earlier calls.
+   * @internal
+   */
+  readonly isUrgent?: boolean;
+  /**
+   * Called after each failed attempt that the cluster may have applied, or may still apply.
+   * @internal
+   */
+  readonly onUnknownOutcome?: () => void;
 }
 
 /** A response of the server. Its header is never missing. */
@@ -146,7 +156,8 @@ export interface Watcher extends AsyncIterable<WatchResponse> {
   readonly created: Promise<number>;
   /**
    * Asks the server to report the progress of the watch with a response that has no events. The
-   * server ignores the request while the watch is catching up.
+   * server ignores the request while any watch of this client is catching up, or starts at a future
+   * revision. etcd's gRPC proxy always ignores it.
    */
   requestProgress(): void;
   /** Ends the iteration at once, and discards unread responses. */

@@ -1,9 +1,10 @@
 import type { Client } from '../client/client.js';
-import { ClientError, hasReason } from '../client/errors.js';
+import { ClientError, hasReason, notSentInTime } from '../client/errors.js';
 import type { ClientErrorReason } from '../client/reasons.js';
 import type { Bytes, CallOptions, GetRequestOptions, Txn, TxnResponse } from '../client/types.js';
 import { BootClock, type Clock } from '../lib/clock.js';
 import { Deadlines } from '../lib/deadlines.js';
+import { Limiter } from '../lib/limiter.js';
 import { type ConsoleLogger, LOGGER, type Logger } from '../lib/logger.js';
 import { onAbort, onAnyAbort } from '../lib/on-abort.js';
 import { is, type Rules } from '../lib/options.js';
@@ -15,6 +16,12 @@ import { closed } from './errors.js';
 import { coordinatorLogger } from './logger.js';
 import { NamespacedClient } from './namespaced-client.js';
 import type { Call } from './types.js';
+
+/**
+ * The number of locks that a coordinator requests at once. Without a limit, a burst would obtain
+ * thousands of leases before it uses the first, and could not renew them all.
+ */
+export const MAX_ACQUISITIONS = 128;
 
 /** The options of every coordinator. */
 export interface CoordinatorOptions {
@@ -87,8 +94,22 @@ export interface Context {
    * done.
    */
   readonly recordLeases: Set<RecordLease>;
+  /** The leases of released locks, which the next locks can use. */
+  readonly spareLeases: Set<SpareLease>;
+  readonly acquisitions: Limiter;
   /** Closes the coordinator. It is safe to call this more than once. */
   readonly close: () => Promise<void>;
+}
+
+/** A lease that has no keys and is not renewed. */
+export interface SpareLease {
+  readonly id: bigint;
+  readonly requestedTtlMs: number;
+  readonly ttlMs: number;
+  /** The clock reading (ms) at which the lease was requested. */
+  readonly grantedAt: number;
+  /** Removes the lease from `spareLeases`, and revokes it. */
+  close(): Promise<void>;
 }
 
 /**
@@ -147,6 +168,8 @@ export function createContext(options: CreateCoordinatorOptions): Context {
     signal: closing.begun,
     additions: new Map(),
     recordLeases: new Set(),
+    spareLeases: new Set(),
+    acquisitions: new Limiter(clock, MAX_ACQUISITIONS),
     close,
   };
   return withPrefix(context, namespace);
@@ -228,6 +251,17 @@ export class Operation {
   /** Sends a transaction that is safe to apply more than once. */
   repeatableTxn(txn: Txn): Promise<TxnResponse> {
     return this.context.client.txn(txn, this.repeatable);
+  }
+
+  /** Runs `requests` when fewer than MAX_ACQUISITIONS others are running. */
+  async inTurn<T>(requests: () => Promise<T>): Promise<T> {
+    const { acquisitions } = this.context;
+    if (!(await acquisitions.enter(1, this.#deadline, this.signal))) throw notSentInTime('');
+    try {
+      return await requests();
+    } finally {
+      acquisitions.leave(1);
+    }
   }
 
   /** Repeats `attempt` every `delayMs` as long as it fails with the given `reason`. */

@@ -1,8 +1,9 @@
 import { hasReason } from '../client/errors.js';
+import type { CallOptions, Txn, TxnResponse } from '../client/types.js';
 import { leaseLostChannel } from '../lib/diagnostics.js';
 import { formatPaddedId } from '../lib/ids.js';
 import { rule } from '../lib/options.js';
-import type { Context, Operation } from './context.js';
+import { type Context, MAX_ACQUISITIONS, type Operation, type SpareLease } from './context.js';
 import { type CoordinationError, leaseLost } from './errors.js';
 
 /**
@@ -21,9 +22,15 @@ const RENEWAL_FRACTION = 1 / 3;
 const RETRY_DELAY_MS = 100;
 /** The timeout for revoking a lease. */
 const REVOKE_TIMEOUT_MS = 2_000;
+const MAX_SPARE_LEASES = 2 * MAX_ACQUISITIONS;
 
 /** The default lease TTL for locks, elections, registrations and other recipes. */
 const DEFAULT_TTL_MS = 10_000;
+
+type Grant = Omit<SpareLease, 'close'>;
+
+/** Sends a transaction that deletes all keys of a lease if its comparison is true. */
+type DeleteKeys = (call: CallOptions) => Promise<TxnResponse>;
 
 /** A lease that renews itself until it is closed or lost. Its keys are deleted when it ends. */
 export class Lease implements AsyncDisposable {
@@ -31,7 +38,13 @@ export class Lease implements AsyncDisposable {
   readonly id: string;
   /** The same ID in the form that the etcd API takes. */
   readonly leaseId: bigint;
+  /**
+   * True if the lease may have keys that its recipe does not know, so that it must not be reused.
+   * @internal
+   */
+  mayHaveOtherKeys = false;
   readonly #context: Context;
+  readonly #grant: Grant;
   readonly #name: string | undefined;
   readonly #over = new AbortController();
   readonly #deadlineId: number;
@@ -42,19 +55,14 @@ export class Lease implements AsyncDisposable {
   #lastFailure: unknown;
   #end: Promise<void> | null = null;
 
-  private constructor(
-    context: Context,
-    leaseId: bigint,
-    ttlSeconds: number,
-    grantedAt: number,
-    name: string | undefined,
-  ) {
+  private constructor(context: Context, grant: Grant, name: string | undefined) {
     this.#name = name && context.prefix + name;
     this.#context = context;
-    this.leaseId = leaseId;
-    this.id = formatPaddedId(leaseId);
-    this.#ttlMs = ttlSeconds * 1_000;
-    this.#renewedAt = grantedAt;
+    this.#grant = grant;
+    this.leaseId = grant.id;
+    this.id = formatPaddedId(grant.id);
+    this.#ttlMs = grant.ttlMs;
+    this.#renewedAt = grant.grantedAt;
     context.closing.open.add(this);
     this.#deadlineId = context.deadlines.add(this);
     void this.#renew();
@@ -72,10 +80,28 @@ export class Lease implements AsyncDisposable {
     for (;;) {
       const grantedAt = context.clock.now();
       const { ID, TTL } = await grantUnrenewed(operation, ttlMs);
-      const isLate = context.clock.now() >= grantedAt + TTL * 1_000 * VALID_FRACTION;
-      if (!isLate) return new Lease(context, ID, TTL, grantedAt, name);
+      const grant = { id: ID, requestedTtlMs: ttlMs, ttlMs: TTL * 1_000, grantedAt };
+      if (ageInTtls(context, grant) < VALID_FRACTION) return new Lease(context, grant, name);
       void revoke(context, ID);
     }
+  }
+
+  /**
+   * Like `grant`, but takes the lease of a released lock if there is one. The server may have
+   * revoked that lease, so the caller must try again after `LEASE_NOT_FOUND`.
+   * @internal
+   */
+  static async reuse(operation: Operation, ttlMs = DEFAULT_TTL_MS, name?: string): Promise<Lease> {
+    const { context } = operation;
+    for (const spare of context.spareLeases) {
+      if (!isReusable(context, spare)) {
+        void spare.close();
+      } else if (spare.requestedTtlMs === ttlMs) {
+        removeSpare(context, spare);
+        return new Lease(context, spare, name);
+      }
+    }
+    return Lease.grant(operation, ttlMs, name);
   }
 
   /** The TTL that the server has granted, in milliseconds. */
@@ -107,6 +133,24 @@ export class Lease implements AsyncDisposable {
    */
   close(): Promise<void> {
     return (this.#end ??= this.#close());
+  }
+
+  /**
+   * Sends a repeatable transaction that attaches keys to this lease. An attempt that got no answer
+   * can still create the keys after they were released, so the lease is then not reused.
+   * @internal
+   */
+  attach({ context, repeatable }: Operation, txn: Txn): Promise<TxnResponse> {
+    const onUnknownOutcome = () => (this.mayHaveOtherKeys = true);
+    return context.client.txn(txn, { ...repeatable, onUnknownOutcome });
+  }
+
+  /**
+   * Like `close`, but keeps the lease for `reuse` if its keys were certainly deleted.
+   * @internal
+   */
+  release(deleteKeys: DeleteKeys): Promise<void> {
+    return (this.#end ??= this.#close(deleteKeys));
   }
 
   /** Calls {@link Lease.close}. */
@@ -154,16 +198,22 @@ export class Lease implements AsyncDisposable {
     this.#context.closing.open.delete(this);
   }
 
-  async #close(): Promise<void> {
+  async #close(deleteKeys?: DeleteKeys): Promise<void> {
+    const context = this.#context;
     const wasLost = this.signal.aborted;
-    // Send the revocation first, so that the listeners of `signal` cannot delay it. Another client
+    if (this.#isGone) return;
+    const isKept =
+      deleteKeys && !wasLost && !this.mayHaveOtherKeys && isReusable(context, this.#grant);
+    // Send the request first, so that the listeners of `signal` cannot delay it. Another client
     // may be waiting for the keys of this lease to be deleted.
-    const revoked = this.#isGone ? undefined : revoke(this.#context, this.leaseId);
+    const deleted = isKept
+      ? delayClosing(context, keepAsSpare(context, this.#grant, deleteKeys))
+      : revoke(context, this.leaseId);
     // If the lease was lost, do not wait for the revocation, because the cluster may be
     // unavailable.
     if (wasLost) return;
     this.#abort(leaseLost(`lease ${this.id} was closed`));
-    await revoked;
+    await deleted;
   }
 
   async #renew(): Promise<void> {
@@ -196,6 +246,43 @@ export class Lease implements AsyncDisposable {
     this.#isGone = true;
     this.lose(`lease ${this.id} has expired or was revoked`);
   }
+}
+
+function ageInTtls({ clock }: Context, { grantedAt, ttlMs }: Grant): number {
+  return (clock.now() - grantedAt) / ttlMs;
+}
+
+/**
+ * A lease is reused only until its first renewal is due. So a spare lease needs no timer, and each
+ * lock begins with as much time as a renewed lease has.
+ */
+function isReusable(context: Context, grant: Grant): boolean {
+  return ageInTtls(context, grant) < RENEWAL_FRACTION && !context.closing.begun.aborted;
+}
+
+/** Deletes the keys of a lease and keeps it. If that fails, revokes the lease. Never rejects. */
+async function keepAsSpare(context: Context, grant: Grant, deleteKeys: DeleteKeys): Promise<void> {
+  const { clock, closing, spareLeases } = context;
+  const deadline = clock.now() + REVOKE_TIMEOUT_MS;
+  const call = { timeoutMs: REVOKE_TIMEOUT_MS / 3, isUrgent: true };
+  const response = await deleteKeys(call).catch(() => undefined);
+  if (!response?.succeeded || spareLeases.size >= MAX_SPARE_LEASES) {
+    return revoke(context, grant.id, deadline - clock.now());
+  }
+  const spare: SpareLease = {
+    ...grant,
+    async close() {
+      removeSpare(context, spare);
+      if (ageInTtls(context, spare) < 1) await revoke(context, spare.id);
+    },
+  };
+  spareLeases.add(spare);
+  closing.open.add(spare);
+}
+
+function removeSpare({ spareLeases, closing }: Context, spare: SpareLease): void {
+  spareLeases.delete(spare);
+  closing.open.delete(spare);
 }
 
 export const LEASE = rule('the result of lease()', (value) => value instanceof Lease);
@@ -235,11 +322,16 @@ export function grantUnrenewed({ context, repeatable }: Operation, ttlMs: number
  * Revokes a lease. Never rejects, because a lease that cannot be revoked expires anyway. Closing
  * the coordinator waits for the revocation.
  */
-export function revoke({ client, closing: { open } }: Context, leaseId: bigint): Promise<void> {
-  const call = { timeoutMs: REVOKE_TIMEOUT_MS, isIdempotent: true, waitForReady: true };
-  const end = (): void => void open.delete(revocation);
-  const revoked = client.leaseRevoke(leaseId, call).then(end, end);
-  const revocation = { close: () => revoked };
-  open.add(revocation);
-  return revoked;
+export function revoke(context: Context, id: bigint, timeoutMs = REVOKE_TIMEOUT_MS): Promise<void> {
+  const call = { timeoutMs, isIdempotent: true, waitForReady: true };
+  return delayClosing(context, context.client.leaseRevoke(id, call));
+}
+
+/** Lets the coordinator close only after `request` has ended. Never rejects. */
+function delayClosing({ closing: { open } }: Context, request: Promise<unknown>): Promise<void> {
+  const end = (): void => void open.delete(pending);
+  const ended = request.then(end, end);
+  const pending = { close: () => ended };
+  open.add(pending);
+  return ended;
 }

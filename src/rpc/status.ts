@@ -32,6 +32,8 @@ export const STATUS_NAMES: ReadonlyMap<number, string> = new Map(
  */
 export const EtcdError = {
   noLeader: 'etcdserver: no leader',
+  leaderChanged: 'etcdserver: leader changed',
+  timeout: 'etcdserver: request timed out',
   stopped: 'etcdserver: server stopped',
   notForLearners: 'etcdserver: rpc not supported for learner',
   unhealthyCluster: 'etcdserver: unhealthy cluster',

@@ -307,3 +307,39 @@ test('backs off before it retries a refused call, and retries only while its ret
   await within(1000, Promise.all(calls));
   assert.equal(attempts(), 110);
 });
+
+test('a burst of calls waits in the client, where renewals and revocations overtake it', async () => {
+  const [member] = members;
+  client = new ClusterClient([member], { clock });
+  member.answer = () => clock.sleep(1_000).then(success);
+  const puts = Array.from({ length: 1_000 }, () => client.put('k', 'v'));
+  const late = client.put('k', 'v', {}, { timeoutMs: 500 });
+  const renewal = client.leaseKeepAlive(7n);
+  await assert.rejects(within(500, late), {
+    code: 'CLIENT_TIMEOUT',
+    maybeApplied: false,
+    retryable: true,
+  });
+  assert.equal(member.calls.length, 256);
+  member.newest.reply({ ID: 7, TTL: 60 });
+  await within(0, renewal);
+  await within(1_000, client.leaseRevoke(7n));
+  await within(2_500, Promise.all(puts));
+});
+
+test('calls that wait for a frozen member go to another one', async () => {
+  members[0].answer = frozen;
+  await within(2_000, Promise.all(Array.from({ length: 1_500 }, () => client.get('k'))));
+});
+
+for (const [fault, answer] of [
+  ['has no leader', failing(14, 'etcdserver: no leader')],
+  ['does not answer', frozen],
+] as const) {
+  test(`opens a new connection to its only endpoint if the member ${fault}`, async () => {
+    const channel = Object.assign(members[0], { reconnect: () => (members[0].answer = success) });
+    channel.answer = answer;
+    client = new ClusterClient([channel], { clock });
+    await within(2_000, client.get('k', {}, { waitForReady: true }));
+  });
+}

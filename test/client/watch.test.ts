@@ -194,6 +194,7 @@ test('a watch that the server rejects or cancels ends with the reason, without t
     [code, message, endpoint],
     ['CLIENT_REJECTED', 'etcdserver: permission denied', 'one'],
   );
+  await clock.run(500);
   assert.equal(stream.isCanceled, true);
   await assert.rejects(reader.watch.created, { code: 'CLIENT_REJECTED' });
 });
@@ -208,32 +209,82 @@ test('creates a watch again if the server cancels it without a reason, or with a
   assert.equal(reader.isOver, false);
 });
 
-test('closes the stream while the application does not read, and resumes without gaps', async () => {
+test('pauses only the watch that the application does not read, and resumes without gaps', async () => {
   const value = 'x'.repeat(100_000);
-  const watch = client.watch('k');
-  await clock.run(0);
-  const stream = one.newest;
+  const slow = client.watch('k');
+  const { reader: fast, stream } = await watching();
   stream.reply(created(1, 5));
-  let revision = 5;
-  while (!stream.isCanceled) {
-    revision++;
-    assert.ok(revision < 100, 'it keeps everything');
+  stream.reply(created(2, 5));
+  stream.look();
+  for (let revision = 6; revision < 100; revision++) {
     stream.reply({ header: { revision }, watch_id: 1, events: events(`${revision}:${value}`) });
   }
+  stream.reply({ header: { revision: 99 }, watch_id: 2, events: events('99:a') });
   await clock.run(1_000);
-  assert.equal(other.streams.length, 0);
-  const reader = new Reader(watch);
+  assert.deepEqual(fast.told, ['99:a']);
+  assert.deepEqual(stream.look(), [{ cancel_request: { watch_id: 1 } }]);
+  const reader = new Reader(slow);
   await clock.run(0);
-  assert.equal(reader.told.length, revision - 5);
-  assert.equal(startOf(other.newest), revision + 1);
-  other.newest.reply(created(1, 99));
-  other.newest.reply({
-    header: { revision: 99 },
-    watch_id: 1,
-    events: events(`${revision + 1}:again`),
+  assert.equal(reader.told.length, 42);
+  assert.equal(startOf(stream), 48);
+  stream.reply(created(3, 99));
+  stream.reply({ header: { revision: 99 }, watch_id: 3, events: events('48:again') });
+  await clock.run(0);
+  assert.equal(reader.told.at(-1), '48:again');
+  assert.deepEqual([one.streams.length, other.streams.length], [1, 0]);
+});
+
+test('creates watches one at a time only if the server chooses their IDs', async () => {
+  const readers = ['a', 'b', 'c'].map((key) => new Reader(client.watch(key)));
+  await clock.run(0);
+  for (const watchId of [0, 1, 2]) {
+    assert.equal(one.newest.look().length, 1);
+    one.newest.reply(created(watchId, 5));
+  }
+  one.newest.reply({ header: { revision: 6 }, watch_id: 1, events: events('6:b') });
+  one.newest.break();
+  await clock.run(0);
+  assert.deepEqual(
+    readers.map(({ told }) => told),
+    [[], ['6:b'], []],
+  );
+  other.newest.reply(created(1, 6));
+  assert.equal(other.newest.look().length, 3);
+});
+
+test('a watch that is rejected, or closed before it is created, does not affect the others', async () => {
+  const { reader, stream } = await watching();
+  stream.reply(created(1, 5));
+  client.watch('closed').close();
+  const rejected = client.watch('secret');
+  stream.look();
+  stream.reply(created(2, 5));
+  stream.reply({
+    ...created(-1, 5),
+    canceled: true,
+    cancel_reason: 'etcdserver: permission denied',
+  });
+  stream.reply({ header: { revision: 6 }, watch_id: 1, events: events('6:a') });
+  await assert.rejects(rejected.created, { reason: 'PERMISSION_DENIED' });
+  await clock.run(1_000);
+  assert.deepEqual(stream.look(), [{ cancel_request: { watch_id: 2 } }]);
+  assert.deepEqual(reader.told, ['6:a']);
+});
+
+test('opens a new stream when the token of the old one has expired', async () => {
+  const { reader, stream } = await watching();
+  stream.reply(created(1, 5));
+  const later = client.watch('later');
+  stream.reply({
+    ...created(-1, 5),
+    canceled: true,
+    cancel_reason: 'etcdserver: invalid auth token',
   });
   await clock.run(0);
-  assert.equal(reader.told.at(-1), `${revision + 1}:again`);
+  other.newest.reply(created(1, 6));
+  other.newest.reply(created(2, 6));
+  assert.equal(await later.created, 6);
+  assert.equal(reader.isOver, false);
 });
 
 test('returns a requested progress notification, and ignores outdated ones', async () => {
@@ -243,6 +294,7 @@ test('returns a requested progress notification, and ignores outdated ones', asy
   reader.watch.requestProgress();
   assert.deepEqual(stream.look(), [{ progress_request: {} }]);
   stream.reply({ header: { revision: 4 }, watch_id: -1 });
+  reader.watch.requestProgress();
   stream.reply({ header: { revision: 7 }, watch_id: -1 });
   await clock.run(0);
   assert.deepEqual(reader.told, ['7']);

@@ -15,6 +15,7 @@ interface Fixture {
   /** With simulated time, advances the time until `work` is settled. */
   readonly run?: (work: Promise<unknown>) => Promise<unknown>;
   readonly until?: Scene['until'];
+  readonly isProxy?: boolean;
   dispose(): Promise<void>;
 }
 
@@ -25,7 +26,7 @@ export function contract(kind: string, open: () => Promise<Fixture>, skip: strin
   void test(kind, { skip }, async (suite) => {
     const fixture = await open();
     suite.after(() => fixture.dispose());
-    const { run = (work) => work } = fixture;
+    const { run = (work) => work, isProxy = false } = fixture;
     for (const [position, [title, play]] of Object.entries(CASES).entries()) {
       const name = `test-${position}`;
       const raw = fixture.client();
@@ -37,7 +38,16 @@ export function contract(kind: string, open: () => Promise<Fixture>, skip: strin
       };
       const [coordinator, other] = [join(), join()];
       const own = coordinator.namespace(`${name}/`);
-      const scene = { name, join, coordinator, other, own, raw, until: fixture.until ?? until };
+      const scene = {
+        name,
+        join,
+        coordinator,
+        other,
+        own,
+        raw,
+        isProxy,
+        until: fixture.until ?? until,
+      };
       await suite.test(title, { timeout: 60_000 }, async () => void (await run(play(scene))));
       await run(Promise.all(joined.map((one) => one.close())));
       raw.close();

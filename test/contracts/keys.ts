@@ -135,11 +135,15 @@ export const KEYS: Cases = {
     assert.equal(await inner.get('key'), undefined);
   },
 
-  async 'returns the status of the cluster'({ coordinator, name, until }) {
+  async 'returns the status of the cluster'({ isProxy, coordinator, name, until }) {
     const { revision } = await coordinator.put(name, '');
     const status = await coordinator.status();
     assert.match(status.clusterId, /^[0-9a-f]{16}$/);
-    assert.ok(status.members.some(({ id }) => id === status.leader));
+    // etcd's proxy lists only itself.
+    assert.equal(
+      status.members.some(({ id }) => id === status.leader),
+      !isProxy,
+    );
     assert.ok(status.term >= 1);
     await until(
       'every member has heard of it',

@@ -5,6 +5,14 @@ import { type Cases, Collected, keysUnder } from './support.js';
 
 /** Registrations, semaphores, elections, barriers, jobs, assignments, counters and queues. */
 export const RECIPES: Cases = {
+  async 'a lock is renewed'({ coordinator, until, name }) {
+    await using lock = await coordinator.lock(name);
+    const { lease } = lock;
+    const { deadline } = lease;
+    await until('it is renewed or lost', () => lease.deadline > deadline || lock.signal.aborted);
+    lock.throwIfLost();
+  },
+
   async 'a lost registration is repeated'({ coordinator, raw, name, until }) {
     await using registration = await coordinator.register(name, 'v1', { ttlMs: 3_000 });
     const first = await coordinator.get(name);

@@ -19,6 +19,8 @@ export interface Scene {
   /** A client for the API of etcd. */
   readonly raw: ClusterClient;
   readonly until: typeof until;
+  /** Whether the clients connect through etcd's gRPC proxy. */
+  readonly isProxy: boolean;
 }
 
 /** Tests by their titles. */

@@ -101,6 +101,9 @@ export const WATCHES: Cases = {
   }) {
     await using map = await coordinator.mirror(`${name}/mine/`);
     const { revision } = await coordinator.put(`${name}/other`, 'x');
+    // A server reports no progress on a stream that has such a watch.
+    new Collected(coordinator.watch(name, { from: revision + 1_000 }));
+    await new Collected(coordinator.watch(name)).at(0);
     await map.waitFor(revision, { timeoutMs: 20_000 });
     assert.ok(map.revision >= revision);
     await assert.rejects(map.waitFor(revision + 1_000_000, { timeoutMs: 300 }), {

@@ -178,13 +178,11 @@ test('completed calls leave no timer, watch or key', async () => {
   for await (const event of coordinator.watch('w', { signal })) if (event.type === 'synced') break;
   await (await coordinator.mirror('m', { signal })).close();
   await (await coordinator.register('r', 'v', { ttlMs: 5_000, signal })).close();
-  await settle();
-  assert.equal(channel.watches.size, 0);
+  await clock.run(500);
+  assert.deepEqual([channel.watches.size, clock.sleepers], [0, 0]);
   assert.deepEqual(await cluster.keys(), []);
-  assert.equal(cluster.leases.size, 0);
   await coordinator.close();
-  await settle();
-  assert.equal(clock.sleepers, 0);
+  assert.equal(cluster.leases.size, 0);
 });
 
 test('the stack trace of an error contains the calling function of the application', async () => {

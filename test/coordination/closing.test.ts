@@ -62,12 +62,12 @@ test('close() releases a lock after the grace period, with a warning that names 
 });
 
 test('close() does not wait for a lock that is lost, or when its client is closed', async () => {
-  const { cluster, join } = await world();
+  const { clock, cluster, join } = await world();
   const [one, other] = [join(), join()];
   const lost = await one.coordinator.lock('a');
   await other.coordinator.lock('b');
   const closing = [one.coordinator.close(), other.coordinator.close()];
-  await settle();
+  await clock.run(100);
   await cluster.client.del(lost.key);
   other.client.close();
   await Promise.all(closing);

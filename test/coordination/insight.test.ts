@@ -76,13 +76,13 @@ test('locks and losses of leases are published on diagnostics_channel', async (t
   await clock.run(100);
   const lock = await waiting;
   await coordinator.once('y', () => 0);
-  await clock.run(50);
+  await clock.run(150);
   await cluster.client.leaseRevoke(lock.lease.leaseId);
   await settle();
   await lock.release();
   const summary = ({ kind, name, durationMs }: LockMessage) => `${kind} ${name} ${durationMs}`;
   assert.deepEqual(acquired.map(summary), ['term app/x 0', 'lock app/x 100', 'claim app/y 0']);
-  assert.deepEqual(ended.map(summary), ['term app/x 100', 'claim app/y 0', 'lock app/x 50']);
+  assert.deepEqual(ended.map(summary), ['term app/x 100', 'claim app/y 0', 'lock app/x 150']);
   assert.deepEqual(lost, [{ lease: lock.lease.id, error: lock.signal.reason as unknown }]);
 });
 

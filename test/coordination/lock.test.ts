@@ -133,13 +133,13 @@ test('finds its key again if the response to its creation was lost', async () =>
   assert.deepEqual(await cluster.keys(), keysOf(seen.value));
 });
 
-test('a lock is lost at once when another client deletes its key', async () => {
-  const { cluster, join } = await world();
+test('a lock is lost when another client deletes its key, even before the key is watched', async () => {
+  const { clock, cluster, join } = await world();
   const { coordinator } = join();
   const lock = await coordinator.lock('jobs');
   assert.equal(lock.signal.aborted, false);
   await cluster.client.del(lock.key);
-  await settle();
+  await clock.run(100);
   assert.equal(codeOf(lock.signal.reason), 'COORDINATION_LEASE_LOST');
   await lock.release();
   await settle();
@@ -235,4 +235,64 @@ test('readers share a read-write lock, writers own it alone, and no reader overt
   await writer.value?.release();
   await settle();
   assert.equal(late.isPending, false);
+});
+
+test('a lock and its release are two requests, and the unused lease ends by itself', async () => {
+  const { clock, cluster, join } = await world();
+  const { coordinator, channel } = join();
+  const first = await coordinator.withLock('other', ({ token }) => token);
+  channel.requests.length = 0;
+  assert.ok((await coordinator.withLock('jobs', ({ token }) => token)) > first);
+  assert.equal(channel.watches.size, 0);
+  assert.deepEqual(await cluster.keys(), []);
+  await clock.run(11_000);
+  assert.deepEqual(channel.requests, ['Txn', 'Txn']);
+  assert.equal(cluster.leases.size, 0);
+});
+
+for (const fate of ['lost', 'stuck', 'refused', 'noLeader'] as const) {
+  test(`revokes the lease if the release is ${fate}`, async () => {
+    const { clock, cluster, join } = await world();
+    const { coordinator, channel } = join();
+    const lock = await coordinator.lock('jobs');
+    channel.fate = (request) => (request === 'Txn' ? fate : 'done');
+    void lock.release();
+    await clock.run(1_000);
+    assert.equal(cluster.leases.size, 0);
+  });
+}
+
+test('does not reuse a lease if a late request could create the key again', async () => {
+  const { clock, cluster, join } = await world();
+  const { coordinator, channel } = join();
+  let tries = 0;
+  channel.fate = (request) => (request === 'Txn' && ++tries === 1 ? 'lost' : 'done');
+  await Promise.all([coordinator.withLock('jobs', () => {}), clock.run(100)]);
+  assert.equal(cluster.leases.size, 0);
+});
+
+test("a release also deletes the application's keys on the lease of the lock", async () => {
+  const { cluster, join } = await world();
+  const { coordinator } = join();
+  await coordinator.withLock('jobs', ({ lease }) => coordinator.put('progress', '', { lease }));
+  assert.deepEqual(await cluster.keys(), []);
+});
+
+test('takes a new lease if the unused one was revoked, or has another TTL', async () => {
+  const { cluster, join } = await world();
+  const { coordinator } = join();
+  await coordinator.withLock('jobs', () => {});
+  await cluster.client.leaseRevoke([...cluster.leases.all()][0]!.id);
+  await (await coordinator.tryLock('jobs'))!.release();
+  assert.equal((await coordinator.lock('jobs', { ttlMs: 30_000 })).lease.ttlMs, 30_000);
+});
+
+test('a burst of locks does not take a lease for each', async () => {
+  const { cluster, join } = await world();
+  const { coordinator, channel } = join();
+  const names = Array.from({ length: 1_000 }, (_, index) => `jobs-${index}`);
+  await Promise.all(names.map((name) => coordinator.withLock(name, () => {})));
+  assert.ok(channel.requests.filter((request) => request === 'LeaseGrant').length < 400);
+  await coordinator.close();
+  assert.equal(cluster.leases.size, 0);
 });

@@ -23,7 +23,7 @@ test('waits for the work of a lost term before the next campaign', async () => {
   );
   await settle();
   await here.cluster.client.del((await here.cluster.keys())[0] ?? '');
-  await settle();
+  await here.clock.run(100);
   assert.equal(codeOf(terms[0]?.signal.reason), 'COORDINATION_LEASE_LOST');
   await here.clock.run(5_000);
   assert.equal(terms.length, 1, 'the first term has not ended yet');

@@ -50,12 +50,12 @@ export async function lead(
     if (!lock) return;
     const term = new LeaderTerm(context, lock, value);
     try {
-      const signals = { stop: term.signal, lost: lock.lease.signal };
+      const signals = { stop: term.signal, lost: lock.ownLease.signal };
       if (!term.signal.aborted) await supervise(context, subject, signals, () => work(term));
-      if (!lock.lease.signal.aborted) return;
+      if (!lock.ownLease.signal.aborted) return;
     } catch (thrown) {
       const isAborted = isAbort(thrown, term.signal);
-      if (!lock.lease.signal.aborted && !(isCancelled() && isAborted)) throw thrown;
+      if (!lock.ownLease.signal.aborted && !(isCancelled() && isAborted)) throw thrown;
       const err = asError(thrown);
       if (!isAborted) context.logger.warn({ ...subject, err }, "a former leader's work has failed");
     } finally {
@@ -110,7 +110,7 @@ export class LeaderTerm {
   async proclaim(value: string, call: Call = {}): Promise<void> {
     checkCall('proclaim', { value }, call);
     this.throwIfLost();
-    const { key, token, lease } = this.#lock;
+    const { key, token, ownLease: lease } = this.#lock;
     const txn = ifCreatedAt(key, token, opPut(key, value, { lease: lease.leaseId }));
     const { succeeded } = await run(this.#context, call, (operation) => operation.txn(txn));
     if (!succeeded) throw leaseLost(`key ${key} was deleted`);

@@ -15,7 +15,7 @@ import type { Operations } from '../values.js';
  * read, so the label is stored in a separate key, `<name>@<lease id>`. The label's key is
  * deliberately outside the prefix `<name>/`, because etcd's clients treat every key with that
  * prefix as a candidate. The label's key is attached to the holder's lease, and is deleted with
- * that lease.
+ * the holder's key.
  */
 
 /**
@@ -30,7 +30,7 @@ export function createLabel({ process }: Context): string {
   return JSON.stringify({ host, pid, since: toDate(process.unixMs()) });
 }
 
-function labelKey(name: string, lease: bigint): string {
+export function labelKey(name: string, lease: bigint): string {
   return `${name}@${lease.toString(16)}`;
 }
 

@@ -1,5 +1,6 @@
 import { hasReason } from '../../client/errors.js';
-import type { Bytes, KeyValue } from '../../client/types.js';
+import { opDelete } from '../../client/messages.js';
+import type { Bytes, KeyValue, Txn } from '../../client/types.js';
 import { lockAcquiredChannel, lockEndedChannel, type LockMessage } from '../../lib/diagnostics.js';
 import { onAbort, onAnyAbort } from '../../lib/on-abort.js';
 import { is, type Rules } from '../../lib/options.js';
@@ -9,8 +10,14 @@ import { CoordinationError, hasCode, leaseLost } from '../errors.js';
 import { Lease } from '../lease.js';
 import type { Call, Holder } from '../types.js';
 import { ifCreatedAt } from '../values.js';
-import { putLabel, readHolder, rethrowWithHolder, withLabel } from './holder.js';
-import { enqueue, type QueuePosition, type QueueStore, waitForOwnership } from './lock-queue.js';
+import { labelKey, putLabel, readHolder, rethrowWithHolder, withLabel } from './holder.js';
+import {
+  enqueue,
+  type QueuePosition,
+  type QueueRules,
+  type QueueStore,
+  waitForOwnership,
+} from './lock-queue.js';
 import {
   candidateKeys,
   endsLikeMode,
@@ -64,6 +71,12 @@ const LOCK: Rules<LockOptions> = { waitMs: is.number, ...TRY_LOCK };
  */
 const GO_TIME = /^\d{19}$/;
 
+/**
+ * The key of a lock is watched only after this time, so that a short lock needs no watch. The watch
+ * also reports a deletion that has happened before it began.
+ */
+const WATCH_DELAY_MS = 100;
+
 /** Describes the lock that a client wants to acquire. */
 interface Wanted {
   readonly kind: LockMessage['kind'];
@@ -102,8 +115,12 @@ export class Lock implements AsyncDisposable {
    * smaller token.
    */
   readonly token: number;
-  /** The lease of `key`. Other keys with this lease are deleted when the lock ends. */
-  readonly lease: Lease;
+  /**
+   * The same as `lease`, for code that attaches no other keys.
+   * @internal
+   */
+  readonly ownLease: Lease;
+  readonly #release: () => Promise<void>;
   readonly #stop = new AbortController();
 
   /**
@@ -118,11 +135,13 @@ export class Lock implements AsyncDisposable {
     lease: Lease,
     position: Pick<QueuePosition, 'key' | 'createRevision' | 'revision'>,
     askedAt: number,
+    release = () => lease.close(),
   ) {
     this.name = name;
     this.key = position.key.toString();
     this.token = position.createRevision;
-    this.lease = lease;
+    this.ownLease = lease;
+    this.#release = release;
     const { closing, clock } = context;
     const acquiredAt = clock.now();
     const held = { kind, name: context.prefix + name, token: this.token, lease: lease.id };
@@ -136,15 +155,19 @@ export class Lock implements AsyncDisposable {
       this.#stop.abort(lease.signal.reason);
     });
     closing.waitFor(name, lease.signal);
-    runUntil(untilClosed(context), [lease.signal], (operation) =>
-      this.#watchKey(operation, position.revision),
-    ).catch((thrown: unknown) => {
+    this.#watchKey(context, position.revision).catch((thrown: unknown) => {
       // The lock counts as lost if its key cannot be watched, unless the coordinator is closed. A
       // closed coordinator ends the watch on purpose and revokes the lease itself.
       if (!closing.ended.aborted) {
         lease.lose(`key ${this.key} cannot be watched (${String(thrown)})`);
       }
     });
+  }
+
+  /** The lease of `key`. Other keys with this lease are deleted when the lock ends. */
+  get lease(): Lease {
+    this.ownLease.mayHaveOtherKeys = true;
+    return this.ownLease;
   }
 
   /**
@@ -155,7 +178,7 @@ export class Lock implements AsyncDisposable {
   get signal(): AbortSignal {
     // Read the lease's signal for its side effect: the getter checks whether the lease's deadline
     // has passed, and if so, `#stop` is aborted.
-    void this.lease.signal;
+    void this.ownLease.signal;
     return this.#stop.signal;
   }
 
@@ -164,7 +187,7 @@ export class Lock implements AsyncDisposable {
    * method does not throw yet, because the lock is still held during the grace period.
    */
   throwIfLost(): void {
-    this.lease.throwIfLost();
+    this.ownLease.throwIfLost();
   }
 
   /**
@@ -172,7 +195,7 @@ export class Lock implements AsyncDisposable {
    * becomes free after its TTL. Can be called twice.
    */
   release(): Promise<void> {
-    return this.lease.close();
+    return this.#release();
   }
 
   /** Calls {@link Lock.release}. */
@@ -181,14 +204,18 @@ export class Lock implements AsyncDisposable {
   }
 
   /** Watches the lock's key, and marks the lock as lost if another client deletes the key. */
-  async #watchKey(operation: Operation, seenAt: number): Promise<void> {
-    const { key } = this;
-    while (!(await untilEvent(operation, seenAt + 1, { key, noPut: true }))) {
-      const { kv, revision } = await operation.get(key);
-      if (kv?.createRevision !== this.token) break;
-      seenAt = revision;
-    }
-    this.lease.lose(`key ${key} was deleted`);
+  async #watchKey(context: Context, seenAt: number): Promise<void> {
+    const { key, ownLease: lease } = this;
+    await context.clock.sleep(WATCH_DELAY_MS, lease.signal);
+    if (lease.signal.aborted) return;
+    await runUntil(untilClosed(context), [lease.signal], async (operation) => {
+      while (!(await untilEvent(operation, seenAt + 1, { key, noPut: true }))) {
+        const { kv, revision } = await operation.get(key);
+        if (kv?.createRevision !== this.token) break;
+        seenAt = revision;
+      }
+    });
+    lease.lose(`key ${key} was deleted`);
   }
 }
 
@@ -239,7 +266,7 @@ export async function withLock<R>(
       { stop: held.signal },
       () => work(held),
     );
-    const lost = held.lease.signal;
+    const lost = held.ownLease.signal;
     if (!lost.aborted) return result;
     const message = `the work is done, but lock ${name} was lost while the work was running`;
     const details = { maybeApplied: true, cause: lost.reason as unknown };
@@ -332,7 +359,7 @@ export async function lockHolder(operation: Operation, keys: OwnKeys): Promise<H
 }
 
 /**
- * Grants a lease, creates a key that is attached to it, and waits until that key owns the lock. If
+ * Obtains a lease, creates a key that is attached to it, and waits until that key owns the lock. If
  * the lease is lost during the wait, this function starts again at the end of the queue. If the
  * lock cannot be acquired, this function deletes the key.
  */
@@ -344,16 +371,20 @@ export async function acquire(
   const { name } = wanted;
   const wait = new Wait(context, options, `${name} was not free`, 'COORDINATION_LOCK_TIMEOUT');
   for (;;) {
-    const lease = await wait.request((operation) => Lease.grant(operation, options.ttlMs, name));
+    let queued: Queued | undefined;
     try {
-      const position = await waitInQueue(context, wait, wanted, lease);
+      queued = await wait.request((operation) =>
+        operation.inTurn(() => joinQueue(operation, wanted, options.ttlMs)),
+      );
+      const { lease, release } = queued;
+      const position = await waitInQueue(context, wait, wanted, queued);
       lease.throwIfLost();
       context.signal.throwIfAborted();
-      return new Lock(context, wanted, lease, position, wait.startedAt);
+      return new Lock(context, wanted, lease, position, wait.startedAt, release);
     } catch (thrown) {
-      const leaving = lease.close();
-      // After a timeout, wait until the lease is revoked and its key is deleted. Otherwise the
-      // caller's next attempt could queue behind that key.
+      const leaving = queued?.release();
+      // After a timeout, wait until the key is deleted. Otherwise the caller's next attempt could
+      // queue behind that key.
       if (hasCode(thrown, 'COORDINATION_LOCK_TIMEOUT')) await leaving;
       // Start again only if this lock's own lease was lost. Checking the error code is not enough,
       // because the caller's signal can fire with COORDINATION_LEASE_LOST for another lease.
@@ -365,34 +396,63 @@ export async function acquire(
   }
 }
 
+/** A client's key in the queue of a lock. */
+interface Queued {
+  readonly lease: Lease;
+  readonly position: QueuePosition;
+  /** Deletes the key and its label. */
+  readonly release: () => Promise<void>;
+}
+
+function queueRules({ queue, blockers, permits }: Wanted): QueueRules {
+  return { prefix: `${queue}/`, blockedBy: blockers.prefix, permits };
+}
+
+async function joinQueue(operation: Operation, wanted: Wanted, ttlMs?: number): Promise<Queued> {
+  const { context } = operation;
+  const { name, queue, value } = wanted;
+  const lease = await Lease.reuse(operation, ttlMs, name);
+  const { leaseId } = lease;
+  const store = {
+    ...queueStore(operation, wanted),
+    txn: (txn: Txn) => lease.attach(operation, txn),
+  };
+  try {
+    return await withLabel(putLabel(context, queue, leaseId), async (label) => {
+      const position = await enqueue(store, queueRules(wanted), leaseId, value, label);
+      const { key, createRevision } = position;
+      const deleteLabel = label.length > 0 ? [opDelete(labelKey(queue, leaseId))] : [];
+      const deletion = ifCreatedAt(key, createRevision, opDelete(key), ...deleteLabel);
+      const release = () => lease.release((call) => context.client.txn(deletion, call));
+      return { lease, position, release };
+    });
+  } catch (thrown) {
+    void lease.close();
+    throw thrown;
+  }
+}
+
 /**
- * Creates the client's key in the queue and waits until the key owns the lock. In the returned
- * position, `revision` is a revision at which the key was the owner.
+ * Waits until the client's key owns the lock. In the returned position, `revision` is a revision at
+ * which the key was the owner.
  */
 async function waitInQueue(
   context: Context,
   wait: Wait,
   wanted: Wanted,
-  { leaseId, signal }: Lease,
+  { lease: { leaseId, signal }, position }: Queued,
 ): Promise<QueuePosition> {
-  const { queue, value, blockers, permits } = wanted;
-  const rules = { prefix: `${queue}/`, blockedBy: blockers.prefix, permits };
-  const join = (operation: Operation) =>
-    withLabel(putLabel(context, queue, leaseId), (label) =>
-      enqueue(queueStore(operation, wanted), rules, leaseId, value, label),
-    );
-  const position = await wait.request(join, signal);
   if (position.isOwner) return position;
   const { key, createRevision } = position;
   const revision = await wait.forOthers(
-    (operation) => waitForOwnership(queueStore(operation, wanted), rules, position),
+    (operation) => waitForOwnership(queueStore(operation, wanted), queueRules(wanted), position),
     signal,
   );
   if (revision === null) throw leaseLost(`key ${key.toString()} was deleted`);
   // This client now owns the lock, but its label (see holder.ts) still has the time at which the
   // wait began. Write the current time to the label. Do not await the write, because ownership does
   // not depend on it.
-  const relabel = ifCreatedAt(key, createRevision, ...putLabel(context, queue, leaseId));
+  const relabel = ifCreatedAt(key, createRevision, ...putLabel(context, wanted.queue, leaseId));
   context.client.txn(relabel, { signal }).catch(() => undefined);
   return { ...position, revision };
 }

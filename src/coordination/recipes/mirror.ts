@@ -6,12 +6,14 @@ import { CALL, checkCall } from '../arguments.js';
 import { type Context, type Operation, run, runUntil } from '../context.js';
 import { closed, CoordinationError, timedOut } from '../errors.js';
 import type { Call, Entry, Key } from '../types.js';
-import { type Decoder, keyText, prefixRange, toEntry } from '../values.js';
+import { type Decoder, type KeySelector, keyText, prefixRange, toEntry } from '../values.js';
 import { type ChangeEvent, changes, type DeleteEvent, type PutEvent, toPut } from './watch.js';
 import { callBack } from './work.js';
 
 /** The intervals between the progress requests of `waitFor`. */
 const PROGRESS_BACKOFF = { firstMs: 1, maxMs: 100 };
+/** If the map makes no progress after this many requests, it is compared with the cluster. */
+const REQUESTS_PER_COMPARISON = 7;
 const DEFAULT_STALE_AFTER_MS = 10_000;
 /** How many times a mirror checks its freshness within `staleAfterMs`. */
 const CHECKS_PER_PERIOD = 4;
@@ -94,6 +96,7 @@ class Content<T> {
 export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
   readonly #context: Context;
   readonly #codec: Decoder<T>;
+  readonly #range: KeySelector;
   readonly #onUnreadable: (error: CoordinationError, key: string) => void;
   readonly #callBack: (listener: () => unknown) => void;
   readonly #staleAfterMs: number;
@@ -105,6 +108,7 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
   /** The snapshot that is being loaded. Once it is complete, it replaces `#content`. */
   #incoming: Content<T> | null = new Content();
   #revision = 0;
+  #isComparing = false;
   #watcher: Watcher | null = null;
   /** The map has every write that was acknowledged before this time. */
   #confirmedAt: number;
@@ -122,14 +126,15 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
     } = options;
     this.#context = context;
     this.#codec = codec;
+    this.#range = prefixRange(prefix);
     this.#callBack = (listener) => callBack(context, subject, listener);
     this.#onUnreadable = (error, key) => this.#callBack(() => onUnreadable(error, key));
     this.#staleAfterMs = staleAfterMs;
     this.#confirmedAt = context.clock.now();
     this.#following = runUntil(context, [this.signal], (operation) =>
-      this.#follow(operation, prefix),
+      this.#follow(operation),
     ).catch((thrown: unknown) => this.#over.abort(thrown));
-    if (staleAfterMs < Infinity) void this.#checkRepeatedly(prefixRange(prefix).key, onStale);
+    if (staleAfterMs < Infinity) void this.#checkRepeatedly(onStale);
   }
 
   /**
@@ -241,8 +246,11 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
         // progress notification.
         this.#watcher?.requestProgress();
         const waitMs = Math.min(backoffMs(PROGRESS_BACKOFF, requests), operation.leftMs);
+        const before = this.#revision;
         await this.#changed.waitUntil(isReached, clock, waitMs, operation.signal);
         operation.signal.throwIfAborted();
+        const isDue = (requests + 1) % REQUESTS_PER_COMPARISON === 0;
+        if (isDue && this.#revision === before) void this.#compare();
       }
     };
     return run(this.#context, call, wait, this.signal);
@@ -259,8 +267,8 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
     return this.close();
   }
 
-  async #follow(operation: Operation, prefix: Key): Promise<void> {
-    const steps = changes(operation, prefixRange(prefix), {
+  async #follow(operation: Operation): Promise<void> {
+    const steps = changes(operation, this.#range, {
       from: 'snapshot',
       onWatcher: (watcher) => (this.#watcher = watcher),
     });
@@ -279,10 +287,31 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
   }
 
   /**
+   * Advances the revision if the cluster has the same keys as the map. This is needed because a
+   * server can ignore progress requests (see `Watcher.requestProgress`).
+   */
+  async #compare(): Promise<void> {
+    if (this.#isComparing || this.#incoming !== null) return;
+    const { key, rangeEnd } = this.#range;
+    const before = this.#revision;
+    const newer = { rangeEnd, minModRevision: before + 1, keysOnly: true, limit: 1 };
+    const { client } = this.#context;
+    this.#isComparing = true;
+    // If the read fails, the revision does not advance, which `waitFor` reports.
+    const read = await client.get(key, newer, { signal: this.signal }).catch(() => undefined);
+    this.#isComparing = false;
+    if (read === undefined || this.#revision !== before) return;
+    // `count` includes the keys that `minModRevision` has filtered out.
+    if (read.kvs.length > 0 || read.count !== this.size + this.unreadable.size) return;
+    this.#revision = Math.max(before, read.header.revision);
+    this.#changed.notifyAll();
+  }
+
+  /**
    * Checks periodically whether the map is up to date. The watch alone is not enough, because it is
    * silent both when nothing changes and when the connection is lost.
    */
-  async #checkRepeatedly(key: Key, onStale: (isStale: boolean) => void): Promise<void> {
+  async #checkRepeatedly(onStale: (isStale: boolean) => void): Promise<void> {
     const { clock } = this.#context;
     const { signal } = this;
     const intervalMs = this.#staleAfterMs / CHECKS_PER_PERIOD;
@@ -294,7 +323,7 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
     };
     // Learns the latest revision with a linearizable read, and waits until the map has it.
     const catchUp = async (operation: Operation): Promise<void> => {
-      const { revision } = await operation.get(key, { countOnly: true });
+      const { revision } = await operation.get(this.#range.key, { countOnly: true });
       await this.waitFor(revision, { timeoutMs: operation.leftMs });
     };
     while (!signal.aborted) {
@@ -341,6 +370,8 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
     const { entries, unreadable } = this.#content;
     const events: ChangeEvent<T>[] = [];
     for (const { type, kv } of raw) {
+      // `#compare` can overtake the events of a key that was created and deleted again.
+      if (kv.modRevision <= this.#revision) continue;
       const key = kv.key.toString();
       const deletion = { type: 'delete', key, revision: kv.modRevision } as const;
       if (type === 'delete') {

@@ -112,14 +112,14 @@ export async function once<R>(
   const removeListener = onAbort(lock.signal, () => stopped.abort(lock.signal.reason));
   try {
     const signals = { stop: stopped.signal };
-    const claim = createClaim(lock.lease, signals, { key, token: lock.token });
+    const claim = createClaim(lock.ownLease, signals, { key, token: lock.token });
     const subject = { once: context.prefix + key };
     const value = await supervise(context, subject, signals, () => work(claim));
     // Stop forwarding the lock's signal, so that releasing the lock does not abort work that has
     // succeeded. If the work throws, this line is skipped, so releasing the lock aborts any tasks
     // that the work left running.
     removeListener();
-    const loss: unknown = lock.lease.signal.reason;
+    const loss: unknown = lock.ownLease.signal.reason;
     // Record success even if the claim was lost. Work that blocks the event loop for too long makes
     // the client's lease expire on every run. If success were recorded only with a valid claim, one
     // client after another would repeat that work.
@@ -259,7 +259,7 @@ async function renewOrGrant(operation: Operation, { id, ttlSeconds }: RecordLeas
  */
 async function keepRecordLease(context: Context, claimed: Claimed, keepMs: number): Promise<void> {
   const { clock } = context;
-  const { signal } = claimed.lock.lease;
+  const { signal } = claimed.lock.ownLease;
   const secure = (lease: RecordLease) =>
     run(context, { signal }, (operation) => renewOrGrant(operation, lease));
   for (;;) {

@@ -1,0 +1,174 @@
+import * as grpc from '@grpc/grpc-js';
+import { SystemClock } from '../lib/clock.js';
+import { Deadlines } from '../lib/deadlines.js';
+import { onAbort } from '../lib/on-abort.js';
+import { Status } from '../rpc/status.js';
+import {
+  type ChannelCall,
+  ChannelError,
+  type ChannelStream,
+  type ChannelStreamListener,
+  MOVED,
+} from './channel.js';
+import { ClientError } from './errors.js';
+
+/*
+ * To cancel a call, gRPC resets its HTTP/2 stream. If the response is already on its way, it
+ * arrives for a stream that is closed. Node.js 24 takes about 1,000 such frames for an attack, and
+ * ends the connection in a way that grpc-js does not notice. So a connection avoids resets, and is
+ * replaced if it needs many.
+ */
+
+/** After a unary call was cancelled or has timed out, the server gets this long to answer it. */
+const RESET_DELAY_MS = 1_000;
+const MAX_RESETS = 100;
+/** The header `grpc-timeout` has at most eight digits. */
+const MAX_HEADER_TIMEOUT_MS = 99_999_999;
+
+const CANCELLED = new ChannelError(Status.CANCELLED, 'the call was cancelled');
+const TIMED_OUT = new ChannelError(Status.DEADLINE_EXCEEDED, 'the deadline has passed');
+
+const asIs = (bytes: Uint8Array): Buffer => bytes as Buffer;
+
+/** One client of grpc-js, and its calls. It connects to one address at a time. */
+export class GrpcConnection {
+  readonly #clock = new SystemClock();
+  readonly #deadlines = new Deadlines(this.#clock);
+  /** For each call in flight, a function that ends it if it is movable. */
+  readonly #calls = new Set<() => void>();
+  #resets = 0;
+  #isRetired = false;
+
+  /**
+   * @param closed cancels all calls
+   * @param onTooManyResets asks for a replacement of this connection
+   */
+  constructor(
+    private readonly client: grpc.Client,
+    private readonly closed: AbortSignal,
+    private readonly onTooManyResets: () => void,
+  ) {}
+
+  get channel(): grpc.ChannelInterface {
+    return this.client.getChannel();
+  }
+
+  get isConnected(): boolean {
+    return this.channel.getConnectivityState(false) === grpc.connectivityState.READY;
+  }
+
+  unary(call: ChannelCall, request: Uint8Array): Promise<Buffer> {
+    return new Promise((resolve, reject) => {
+      const onEnd = (failure: grpc.ServiceError | null, response?: Buffer): void => {
+        release();
+        if (response !== undefined) return resolve(response);
+        reject(toError(failure ?? { code: Status.INTERNAL, details: 'the response is missing' }));
+      };
+      const metadata = this.#prepare(call);
+      const active = this.client.makeUnaryRequest(call.path, asIs, asIs, request, metadata, onEnd);
+      const release = this.#track(active, call, call.isBlocking ? 0 : RESET_DELAY_MS, reject);
+    });
+  }
+
+  stream(call: ChannelCall, listener: ChannelStreamListener): ChannelStream {
+    const active = this.client.makeBidiStreamRequest(call.path, asIs, asIs, this.#prepare(call));
+    let isOver = false;
+    const end = (error: ChannelError | null): void => {
+      if (!isOver) listener.onEnd(error);
+      isOver = true;
+    };
+    const release = this.#track(active, call, 0, end);
+    active.on('data', (message: Buffer) => {
+      if (!isOver) listener.onMessage(message);
+    });
+    // Ignore the error event, because the status event reports the same errors.
+    active.on('error', () => undefined);
+    active.on('status', (status: grpc.StatusObject) => {
+      release();
+      end(status.code === grpc.status.OK ? null : toError(status));
+    });
+    return {
+      send: (message) => isOver || active.write(message),
+      end: () => void active.end(),
+      cancel: () => {
+        isOver = true;
+        this.#reset(active);
+      },
+    };
+  }
+
+  /** Ends the movable calls, and closes the connection as soon as the others have ended. */
+  retire(): void {
+    this.#isRetired = true;
+    for (const move of this.#calls) move();
+    this.#closeIfUnused();
+  }
+
+  #closeIfUnused(): void {
+    if (this.#isRetired && this.#calls.size === 0) this.client.close();
+  }
+
+  /** Returns the metadata of a call. Throws if the call must not be sent. */
+  #prepare({ signal, timeoutMs, requireLeader, token }: ChannelCall): grpc.Metadata {
+    if (this.closed.aborted || signal?.aborted) throw CANCELLED;
+    if (timeoutMs <= 0) {
+      throw new ClientError('CLIENT_TIMEOUT', 'the call was not sent in time', { retryable: true });
+    }
+    const metadata = new grpc.Metadata();
+    if (requireLeader) metadata.set('hasleader', 'true');
+    if (token !== undefined) metadata.set('token', token);
+    // Only the server learns the deadline, because grpc-js would reset the stream when it passes.
+    if (timeoutMs < MAX_HEADER_TIMEOUT_MS) metadata.set('grpc-timeout', `${Math.ceil(timeoutMs)}m`);
+    return metadata;
+  }
+
+  /**
+   * Calls `fail` when the call is cancelled or times out. Returns a function that must be called
+   * when grpc-js has ended the call.
+   */
+  #track(
+    active: grpc.Call,
+    { signal, timeoutMs, isMovable }: ChannelCall,
+    resetDelayMs: number,
+    fail: (error: ChannelError) => void,
+  ): () => void {
+    const setTimer = (ms: number, onDeadline: () => void) =>
+      this.#deadlines.add({ deadline: this.#clock.now() + ms, onDeadline });
+    const abandon = (error: ChannelError, delayMs = resetDelayMs): void => {
+      fail(error);
+      this.#deadlines.delete(timer);
+      if (delayMs === 0) this.#reset(active);
+      else timer = setTimer(delayMs, () => this.#reset(active));
+    };
+    // Even a call without a timeout has a timer, which keeps the process alive if the socket dies.
+    let timer = setTimer(Math.min(timeoutMs, Number.MAX_SAFE_INTEGER), () => abandon(TIMED_OUT));
+    const removeCloseListener = onAbort(this.closed, () => abandon(CANCELLED, 0));
+    const removeListener = signal && onAbort(signal, () => abandon(CANCELLED));
+    const move = (): void => {
+      if (isMovable) abandon(MOVED);
+    };
+    this.#calls.add(move);
+    return () => {
+      this.#deadlines.delete(timer);
+      removeCloseListener();
+      removeListener?.();
+      this.#calls.delete(move);
+      this.#closeIfUnused();
+    };
+  }
+
+  /**
+   * Cancels a call now and again a little later. The second cancellation is needed because grpc-js
+   * sends a call a few microtasks after creating it, even if the call was cancelled in between.
+   */
+  #reset(active: grpc.Call): void {
+    active.cancel();
+    setImmediate(() => active.cancel());
+    if (++this.#resets % MAX_RESETS === 0 && !this.#isRetired) this.onTooManyResets();
+  }
+}
+
+function toError({ code, details }: { code: number; details: string }): ChannelError {
+  // etcd 3.7 cancels a call at its deadline, sometimes before the client's own timer fires.
+  return new ChannelError(code === Status.CANCELLED ? Status.DEADLINE_EXCEEDED : code, details);
+}

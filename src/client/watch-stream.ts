@@ -1,0 +1,223 @@
+import { backoffMs } from '../lib/backoff.js';
+import {
+  type WatchCreateRequest,
+  type WatchRequest,
+  type WatchResponse,
+  WatchService,
+} from '../rpc/generated/etcdserverpb.js';
+import type { Input } from '../rpc/message.js';
+import { EtcdError, Status } from '../rpc/status.js';
+import type { Calls } from './calls.js';
+import { ChannelError, type ChannelStream } from './channel.js';
+import { ClientError, isTokenError, toClientError } from './errors.js';
+
+const { Watch } = WatchService;
+
+/** The watch ID of a response that answers a progress request. */
+export const ALL_WATCHES = -1n;
+/**
+ * The backoff between attempts to open a stream. The first retry is immediate, and then the delay
+ * doubles with each failure.
+ */
+const BACKOFF = { firstMs: 50, maxMs: 1_000 };
+/** A stream without watches stays open for this time, so that the next watch can use it. */
+const IDLE_MS = 500;
+/** The maximum number of create requests in flight. */
+const MAX_CREATING = 64;
+
+/** One watch, as the stream sees it. */
+export interface Subscriber {
+  /** Returns the request that starts the watch, or resumes it after its last complete revision. */
+  begin(): Input<WatchCreateRequest>;
+  onReply(reply: WatchResponse, bytes: number): void;
+  /** Called when the watch cannot continue. */
+  fail(error: unknown): void;
+}
+
+/**
+ * The gRPC stream that all watches of a client share. When it ends, a new one is opened, usually to
+ * another member, and all watches resume there.
+ */
+export class WatchStream {
+  readonly #subscribers = new Set<Subscriber>();
+  /** Ends the loop that keeps a stream open. Null if the loop is not running. */
+  #running: AbortController | null = null;
+  #idle: AbortController | null = null;
+  #open: OpenStream | null = null;
+
+  constructor(private readonly calls: Calls) {}
+
+  add(subscriber: Subscriber): void {
+    this.#idle?.abort(null);
+    this.#subscribers.add(subscriber);
+    this.#open?.add(subscriber);
+    if (this.#running !== null) return;
+    this.#running = new AbortController();
+    void this.#run(this.#running.signal);
+  }
+
+  remove(subscriber: Subscriber): void {
+    if (!this.#subscribers.delete(subscriber)) return;
+    this.#open?.remove(subscriber);
+    if (this.#subscribers.size > 0) return;
+    const { signal } = (this.#idle = new AbortController());
+    void this.calls.clock.sleep(IDLE_MS, signal).then(() => {
+      if (!signal.aborted) this.stop();
+    });
+  }
+
+  requestProgress(subscriber: Subscriber): void {
+    this.#open?.requestProgress(subscriber);
+  }
+
+  /** Closes the stream. There must be no watches. */
+  stop(): void {
+    this.#idle?.abort(null);
+    this.#running?.abort(null);
+    this.#running = null;
+    this.#open = null;
+  }
+
+  async #run(signal: AbortSignal): Promise<void> {
+    const { clock, random } = this.calls;
+    for (let failures = 0; !signal.aborted; failures++) {
+      const error: unknown = await this.#follow(signal).catch((thrown: unknown) => thrown);
+      if (signal.aborted) return;
+      if (this.#open?.hasResumedAll) failures = 0;
+      this.#open = null;
+      if (!canResumeAfter(error)) {
+        for (const subscriber of [...this.#subscribers]) subscriber.fail(error);
+      }
+      if (this.#subscribers.size === 0) return this.stop();
+      if (failures > 0) await clock.sleep(backoffMs(BACKOFF, failures - 1, random), signal);
+    }
+  }
+
+  /** Opens a stream to one member, and handles its responses until the stream ends. */
+  #follow(signal: AbortSignal): Promise<void> {
+    return this.calls.stream(
+      Watch,
+      { signal, isIdempotent: true },
+      (stream, endpoint) => {
+        this.#open = new OpenStream(stream, endpoint);
+        for (const subscriber of this.#subscribers) this.#open.add(subscriber);
+      },
+      (message) => this.#open?.onMessage(message),
+    );
+  }
+}
+
+/** The watches on one gRPC stream. */
+class OpenStream {
+  /** Whether there was a moment when the server had created all watches. */
+  hasResumedAll = false;
+  readonly #waiting = new Set<Subscriber>();
+  /** The create requests in flight, oldest first. `subscriber` is null if it has been removed. */
+  readonly #creating: { readonly watchId: bigint; subscriber: Subscriber | null }[] = [];
+  readonly #byId = new Map<bigint, Subscriber>();
+  readonly #ids = new Map<Subscriber, bigint>();
+  readonly #awaitingProgress = new Set<Subscriber>();
+  #lastId = 0n;
+  /**
+   * etcd's gRPC proxy ignores the IDs that a client chooses, and answers create requests in any
+   * order. So watches are created one at a time until the server has accepted an ID.
+   */
+  #maxCreating = 1;
+
+  constructor(
+    private readonly stream: ChannelStream,
+    private readonly endpoint: string,
+  ) {}
+
+  add(subscriber: Subscriber): void {
+    this.#waiting.add(subscriber);
+    this.#createWaiting();
+  }
+
+  remove(subscriber: Subscriber): void {
+    this.#waiting.delete(subscriber);
+    this.#awaitingProgress.delete(subscriber);
+    const creation = this.#creating.find((one) => one.subscriber === subscriber);
+    if (creation) creation.subscriber = null;
+    const watchId = this.#ids.get(subscriber);
+    if (watchId === undefined) return;
+    this.#ids.delete(subscriber);
+    this.#byId.delete(watchId);
+    this.#cancel(watchId);
+  }
+
+  requestProgress(subscriber: Subscriber): void {
+    if (!this.#ids.has(subscriber)) return;
+    this.#awaitingProgress.add(subscriber);
+    this.#send({ case: 'progressRequest', value: {} });
+  }
+
+  /** @throws an error that ends the stream */
+  onMessage(message: Buffer): void {
+    const reply = Watch.response.decode(message);
+    if (reply.watchId === ALL_WATCHES && !reply.created) {
+      for (const subscriber of this.#awaitingProgress) subscriber.onReply(reply, 0);
+      return this.#awaitingProgress.clear();
+    }
+    const subscriber = reply.created ? this.#onCreated(reply) : this.#byId.get(reply.watchId);
+    if (reply.canceled) subscriber?.fail(this.#cancellation(reply));
+    else subscriber?.onReply(reply, message.length);
+  }
+
+  /** Returns the watch that the reply belongs to, unless it has been removed. */
+  #onCreated({ watchId, canceled }: WatchResponse): Subscriber | null {
+    const { subscriber = null, watchId: chosenId } = this.#creating.shift() ?? {};
+    if (watchId === chosenId) this.#maxCreating = MAX_CREATING;
+    this.#createWaiting();
+    if (canceled) return subscriber;
+    this.hasResumedAll ||= this.#creating.length === 0;
+    if (subscriber === null) {
+      this.#cancel(watchId);
+    } else {
+      this.#byId.set(watchId, subscriber);
+      this.#ids.set(subscriber, watchId);
+    }
+    return subscriber;
+  }
+
+  /**
+   * Returns the error for a watch that the server has rejected or canceled.
+   * @throws ChannelError if the watch may succeed on a new stream
+   */
+  #cancellation({ compactRevision, cancelReason }: WatchResponse): ClientError {
+    if (compactRevision !== 0 || cancelReason === EtcdError.compacted) {
+      return new ClientError('CLIENT_COMPACTED', EtcdError.compacted, { compactRevision });
+    }
+    const text = cancelReason.replace(/^rpc error: code = \w+ desc = /, '');
+    const refusal = new ChannelError(Status.FAILED_PRECONDITION, text);
+    const error = toClientError(refusal, this.endpoint);
+    if (text !== '' && !isTokenError(error) && !error.retryable) return error;
+    // A stream keeps the credentials with which it was opened, and these can become outdated.
+    const isTemporary = text === '' || this.hasResumedAll;
+    throw isTemporary ? new ChannelError(Status.ABORTED, text) : refusal;
+  }
+
+  #createWaiting(): void {
+    for (const subscriber of this.#waiting) {
+      if (this.#creating.length >= this.#maxCreating) return;
+      const watchId = ++this.#lastId;
+      this.#waiting.delete(subscriber);
+      this.#creating.push({ watchId, subscriber });
+      this.#send({ case: 'createRequest', value: { ...subscriber.begin(), watchId } });
+    }
+  }
+
+  #cancel(watchId: bigint): void {
+    this.#send({ case: 'cancelRequest', value: { watchId } });
+  }
+
+  #send(requestUnion: NonNullable<Input<WatchRequest>['requestUnion']>): void {
+    this.stream.send(Watch.request.encode({ requestUnion }));
+  }
+}
+
+/** @param error undefined if the server has ended the stream with status OK */
+function canResumeAfter(error: unknown): boolean {
+  if (!(error instanceof ClientError)) return error === undefined;
+  return error.retryable || error.code !== 'CLIENT_REJECTED';
+}

@@ -1,0 +1,62 @@
+import type { Clock } from './clock.js';
+import { Deadlines } from './deadlines.js';
+import { Fifo } from './fifo.js';
+import { onAbort } from './on-abort.js';
+
+/** Deadlines are rounded up to a multiple of this, because each expiry checks all waiters. */
+const PRECISION_MS = 50;
+
+interface Waiter {
+  readonly weight: number;
+  /** Null once the waiter has entered or given up. */
+  settle: ((hasEntered: boolean) => void) | null;
+}
+
+/** Limits the total weight of concurrent tasks. Further tasks wait, and enter in order. */
+export class Limiter {
+  readonly #waiters = new Fifo<Waiter>();
+  readonly #deadlines: Deadlines;
+  /** Negative if the last task that entered was heavier than the remaining capacity. */
+  #free: number;
+
+  constructor(clock: Clock, capacity: number) {
+    this.#deadlines = new Deadlines(clock);
+    this.#free = capacity;
+  }
+
+  /** Enters if that is possible without waiting. A task that has entered must call `leave`. */
+  tryEnter(weight: number): boolean {
+    if (this.#free <= 0) return false;
+    this.#free -= weight;
+    return true;
+  }
+
+  /** Resolves to false if the deadline passes or the signal fires before the task can enter. */
+  async enter(weight: number, deadline: number, signal?: AbortSignal): Promise<boolean> {
+    if (this.tryEnter(weight)) return true;
+    if (signal?.aborted) return false;
+    return new Promise((resolve) => {
+      const settle = (hasEntered: boolean): void => {
+        waiter.settle = null;
+        this.#deadlines.delete(timer);
+        removeListener?.();
+        while (this.#waiters.first?.settle === null) this.#waiters.shift();
+        resolve(hasEntered);
+      };
+      const giveUp = () => settle(false);
+      const waiter: Waiter = { weight, settle };
+      const timer = this.#deadlines.add({
+        deadline: Math.ceil(deadline / PRECISION_MS) * PRECISION_MS,
+        onDeadline: giveUp,
+      });
+      const removeListener = signal && onAbort(signal, giveUp);
+      this.#waiters.push(waiter);
+    });
+  }
+
+  leave(weight: number): void {
+    this.#free += weight;
+    const waiters = this.#waiters;
+    while (waiters.first && this.tryEnter(waiters.first.weight)) waiters.first.settle?.(true);
+  }
+}

@@ -1,0 +1,6 @@
+import { FRAGILE } from '../repetition/cases.js';
+import { repeat } from '../repetition/repeat.js';
+
+/* A short part of the nightly tests in test/repetition. */
+
+repeat(1_500, FRAGILE);

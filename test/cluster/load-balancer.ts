@@ -1,0 +1,32 @@
+import { once } from 'node:events';
+import { connect, createServer, type Socket } from 'node:net';
+import { pipeline } from 'node:stream';
+import { freePort } from './ports.js';
+
+/**
+ * One address in front of several, like a Service of Kubernetes. It forwards each TCP connection to
+ * the next of `endpoints`, and knows nothing about their health.
+ */
+export async function loadBalancer(endpoints: readonly string[]) {
+  const sockets: Socket[] = [];
+  const server = createServer({ noDelay: true }, (client) => {
+    const { hostname: host, port } = new URL(
+      `tcp://${endpoints[sockets.length % endpoints.length]}`,
+    );
+    sockets.push(client);
+    pipeline(client, connect({ host, port: Number(port), noDelay: true }), client, () =>
+      client.destroy(),
+    );
+  });
+  const port = await freePort();
+  await once(server.listen(port, '127.0.0.1'), 'listening');
+  return {
+    endpoint: `127.0.0.1:${port}`,
+    /** All connections so far, including closed ones. */
+    sockets,
+    close: async () => {
+      for (const socket of sockets) socket.destroy();
+      await once(server.close(), 'close');
+    },
+  };
+}

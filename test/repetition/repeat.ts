@@ -1,0 +1,85 @@
+import assert from 'node:assert/strict';
+import { getEventListeners } from 'node:events';
+import { after, before, test } from 'node:test';
+import { type Coordinator, createCoordinator, RemoteClient } from '../../src/etcd.js';
+import { bufferBytes, heapBytes } from '../api/heap.js';
+import { Cluster } from '../cluster/harness.js';
+import { loadBalancer } from '../cluster/load-balancer.js';
+import { Log } from '../coordination/support.js';
+import { until } from '../until.js';
+
+/** Concurrent callers share the syncs of the disk, which makes the tests several times faster. */
+const CALLERS = 20;
+const WARM_UP = 500;
+/** With 10,000 repetitions, this detects a leak of 150 bytes per call. */
+const MAX_GROWTH_BYTES = 1_500_000;
+const TIMEOUT_MS = 60_000;
+const GAUGES = [
+  'raftkv_lease_active',
+  'etcd_debugging_mvcc_watcher_total',
+  'etcd_debugging_mvcc_watch_stream_total',
+];
+
+export interface Scene {
+  readonly coordinator: Coordinator;
+  readonly client: RemoteClient;
+  /** A name that no concurrent caller uses. */
+  readonly name: string;
+  /** A signal that all calls share, and that never fires. */
+  readonly signal: AbortSignal;
+}
+
+/** What to repeat, by title. */
+export type Cases = Record<string, (scene: Scene) => Promise<unknown>>;
+
+/**
+ * Repeats each case over one connection to a real member, and checks that nothing is left behind.
+ * @param mayReconnect whether the cases reset HTTP/2 streams, so that the client replaces its
+ *   connection from time to time
+ */
+export function repeat(times: number, cases: Cases, mayReconnect = false): void {
+  for (const [title, play] of Object.entries(cases)) {
+    test(`${title}, ${times} times`, async (t) => {
+      const balancer = await loadBalancer(cluster.endpoints);
+      const client = new RemoteClient({
+        endpoints: [balancer.endpoint],
+        commandTimeoutMs: TIMEOUT_MS,
+      });
+      t.after(() => client.close());
+      t.after(balancer.close);
+      const logger = new Log();
+      const coordinator = createCoordinator({ client, logger, defaultTimeoutMs: TIMEOUT_MS });
+      const { signal } = new AbortController();
+      const run = async (left: number): Promise<number> => {
+        const callers = Array.from({ length: CALLERS }, async (_, caller) => {
+          const name = `${title}/${caller}.`;
+          while (left-- > 0) await play({ coordinator, client, name, signal });
+        });
+        await Promise.all(callers);
+        return bufferBytes() + heapBytes();
+      };
+
+      const usedBytes = await run(WARM_UP);
+      await run(times);
+      await until('the memory is freed', async () => (await run(0)) < usedBytes + MAX_GROWTH_BYTES);
+      assert.deepEqual(getEventListeners(signal, 'abort'), []);
+      await until('no watch is left', () => areZero(GAUGES.slice(1)));
+      await coordinator.close();
+      await until('no lease is left', () => areZero(GAUGES));
+      assert.deepEqual(logger.lines, []);
+      await client.put('alive', '');
+      const open = () => balancer.sockets.filter(({ destroyed }) => !destroyed);
+      await until('one connection is open', () => open().length === 1);
+      if (!mayReconnect) assert.equal(balancer.sockets.length, 1, 'the number of connections');
+    });
+  }
+}
+
+let cluster: Cluster;
+before(async () => (cluster = await Cluster.start({ program: 'raftkv', members: 1 })));
+after(() => cluster.destroy());
+
+async function areZero(gauges: readonly string[]): Promise<boolean> {
+  const { text } = await cluster.members[0]!.probe('/metrics');
+  return gauges.every((gauge) => text.includes(`\n${gauge} 0\n`));
+}

@@ -1,0 +1,4 @@
+import { WORK } from './cases.js';
+import { repeat } from './repeat.js';
+
+repeat(10_000, WORK);
