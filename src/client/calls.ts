@@ -92,7 +92,7 @@ export class Calls {
     readonly random: Random,
     readonly endpoints: Endpoints,
     private readonly authenticator: Authenticator | undefined,
-    private readonly commandTimeoutMs: number,
+    private readonly commandTimeoutMs: () => number,
   ) {}
 
   /**
@@ -109,7 +109,7 @@ export class Calls {
   ): Promise<Answer<Response>> {
     checkOptions('a call', options, CALL);
     const {
-      timeoutMs = this.commandTimeoutMs,
+      timeoutMs = this.commandTimeoutMs(),
       isIdempotent = method.readOnly,
       waitForReady = false,
     } = options;
@@ -252,7 +252,7 @@ export class Calls {
     // After a timeout at each endpoint, it is more likely that the request itself takes long.
     if (!splitsTime || timeouts >= this.endpoints.all.length) return leftMs;
     const partMs =
-      (leftMs === Infinity ? this.commandTimeoutMs : leftMs) * FIRST_ATTEMPT_PART * 2 ** timeouts;
+      (leftMs === Infinity ? this.commandTimeoutMs() : leftMs) * FIRST_ATTEMPT_PART * 2 ** timeouts;
     return Math.min(leftMs, Math.max(partMs, MIN_ATTEMPT_MS));
   }
 }

@@ -7,6 +7,7 @@ import type { Method } from '../rpc/service.js';
 import { Authenticator, CALL, Calls } from './calls.js';
 import type { Channel, ChannelStream } from './channel.js';
 import { Client } from './client.js';
+import { defaultTimeout } from './default-timeout.js';
 import { Endpoints } from './endpoints.js';
 import { aborted, checkOptions } from './errors.js';
 import type {
@@ -91,7 +92,7 @@ export class ClusterClient extends Client {
       random,
       endpoints,
       auth && new Authenticator(auth),
-      commandTimeoutMs,
+      defaultTimeout(commandTimeoutMs),
     );
     this.#watches = new WatchStream(this.#calls);
   }

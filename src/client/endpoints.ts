@@ -21,7 +21,7 @@ const AVOID_MS = 1_000;
  * The maximum number of calls in flight per endpoint. Further calls wait in the client, where they
  * need little memory, and where lease renewals and lock releases can overtake them.
  */
-const MAX_CALLS_IN_FLIGHT = 256;
+export const MAX_CALLS_IN_FLIGHT = 256;
 /** A member that has not answered within a shorter time may still be healthy. */
 export const MIN_ATTEMPT_MS = 200;
 /** The minimum time between two replacements of an endpoint's connection. */

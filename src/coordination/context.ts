@@ -1,4 +1,5 @@
 import type { Client } from '../client/client.js';
+import { defaultTimeout } from '../client/default-timeout.js';
 import { ClientError, hasReason, notSentInTime } from '../client/errors.js';
 import type { ClientErrorReason } from '../client/reasons.js';
 import type { Bytes, CallOptions, GetRequestOptions, Txn, TxnResponse } from '../client/types.js';
@@ -76,7 +77,7 @@ export interface Context {
   readonly random: Random;
   readonly process: ProcessInfo;
   readonly logger: Logger;
-  readonly defaultTimeoutMs: number;
+  readonly defaultTimeoutMs: () => number;
   readonly deadlines: Deadlines;
   readonly closing: Closing;
   /**
@@ -162,7 +163,7 @@ export function createContext(options: CreateCoordinatorOptions): Context {
     random,
     process,
     logger,
-    defaultTimeoutMs,
+    defaultTimeoutMs: defaultTimeout(defaultTimeoutMs),
     deadlines: new Deadlines(clock),
     closing,
     signal: closing.begun,
@@ -206,7 +207,7 @@ export class Operation {
    */
   constructor(
     readonly context: Context,
-    { signal, timeoutMs = context.defaultTimeoutMs }: Call,
+    { signal, timeoutMs = context.defaultTimeoutMs() }: Call,
     ...others: AbortSignal[]
   ) {
     this.#deadline = context.clock.now() + timeoutMs;

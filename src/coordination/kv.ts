@@ -207,7 +207,7 @@ export class KeyStore<T, Input> {
   ): AsyncIterable<Item> {
     const { context } = this;
     const { pageSize = DEFAULT_PAGE_SIZE, limit = Infinity, order } = options;
-    const { timeoutMs = context.defaultTimeoutMs, revision = 0, serializable = false } = options;
+    const { timeoutMs = context.defaultTimeoutMs(), revision = 0, serializable = false } = options;
     const { key, rangeEnd } = prefixRange(prefix);
     // NONE returns keys in ascending order without the cost of sorting.
     const sortOrder = order === 'descending' ? 'DESCEND' : 'NONE';

@@ -327,9 +327,18 @@ test('a burst of calls waits in the client, where renewals and revocations overt
   await within(2_500, Promise.all(puts));
 });
 
+test('a burst that takes longer than the default timeout succeeds', async () => {
+  members[0].answer = () => clock.sleep(400).then(success);
+  client = new ClusterClient([members[0]], { clock });
+  await within(8_000, Promise.all(Array.from({ length: 4_000 }, () => client.put('k', 'v'))));
+});
+
 test('calls that wait for a frozen member go to another one', async () => {
   members[0].answer = frozen;
-  await within(2_000, Promise.all(Array.from({ length: 1_500 }, () => client.get('k'))));
+  await within(
+    2_000,
+    Promise.all(Array.from({ length: 1_500 }, () => client.get('k', {}, { timeoutMs: 5_000 }))),
+  );
 });
 
 for (const [fault, answer] of [

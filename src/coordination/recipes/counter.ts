@@ -70,7 +70,7 @@ export class Counter {
 
   async #addAfter(earlier: Promise<void> | undefined, amount: number, call: Call) {
     const { context } = this.#store;
-    const { signal, timeoutMs: waitMs = context.defaultTimeoutMs } = call;
+    const { signal, timeoutMs: waitMs = context.defaultTimeoutMs() } = call;
     const wait = new Wait(
       context,
       { signal, waitMs },

@@ -234,7 +234,7 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
    */
   async waitFor(revision: number, call: Call = {}): Promise<void> {
     checkCall('waitFor', { revision }, call);
-    const { timeoutMs = this.#context.defaultTimeoutMs } = call;
+    const { timeoutMs = this.#context.defaultTimeoutMs() } = call;
     const { clock } = this.#context;
     const isReached = () => this.#incoming === null && this.#revision >= revision;
     const wait = async (operation: Operation): Promise<void> => {

@@ -292,7 +292,7 @@ async function recordAsDone(
   options: OnceOptions,
 ): Promise<boolean> {
   const { waitMs = Infinity } = options;
-  const timeoutMs = Math.max(options.timeoutMs ?? context.defaultTimeoutMs, waitMs);
+  const timeoutMs = Math.max(options.timeoutMs ?? context.defaultTimeoutMs(), waitMs);
   const record = [opPut(key, DONE, { lease: recordLease.id })];
   // Overwriting the claim does not change the key's create revision, so the comparison has the same
   // result if the request is repeated.

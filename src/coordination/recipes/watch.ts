@@ -261,7 +261,7 @@ export class Wait {
    * lets the call outlast a loss of quorum.
    */
   request<T>(work: Task<T>, ...signals: AbortSignal[]): Promise<T> {
-    const { signal, timeoutMs = this.context.defaultTimeoutMs } = this.options;
+    const { signal, timeoutMs = this.context.defaultTimeoutMs() } = this.options;
     const call = { signal, timeoutMs: Math.max(timeoutMs, this.leftMs) };
     return run(this.context, call, work, ...signals);
   }
