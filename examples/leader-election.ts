@@ -25,7 +25,9 @@ const observing = (async () => {
 async function candidate(name: string): Promise<void> {
   // In production each candidate runs in its own process.
   const coordinator = node.coordinator();
-  await coordinator.lead(
+  let finish = (): void => undefined;
+  const finished = new Promise<void>((resolve) => (finish = resolve));
+  coordinator.lead(
     'scheduler',
     async (term) => {
       // Stop the work when term.signal fires, because another candidate can lead then.
@@ -33,9 +35,12 @@ async function candidate(name: string): Promise<void> {
         await new Promise((resolve) => setTimeout(resolve, 100));
         console.log(`  ${name} does round ${round}`);
       }
+      finish();
     },
     { value: name },
   );
+  await finished;
+  // A leader keeps leading until it is closed.
   console.log(`  ${name} resigns`);
   await coordinator.close();
 }

@@ -13,8 +13,8 @@ function runJobs(
   coordinator: Coordinator,
   name: string,
   job: (token: number) => Promise<void>,
-): Promise<void> {
-  return coordinator.lead(
+): void {
+  coordinator.lead(
     'job-runner',
     async (term) => {
       while (!term.signal.aborted) await job(term.token);
@@ -42,7 +42,7 @@ async function survivesPartition(cluster: TestCluster): Promise<number> {
       running.delete(member);
     };
     // Runs until the cluster is closed.
-    void runJobs(cluster.coordinator(member), member, job);
+    runJobs(cluster.coordinator(member), member, job);
   }
   await cluster.until(() => lastRunner !== '');
 

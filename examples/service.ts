@@ -52,12 +52,13 @@ app.put<{ Params: { name: string }; Body: boolean }>(
   ({ params, body }) => storedFlags.put(params.name, body),
 );
 
-// Each tick runs on one replica, and only one tick runs at a time. Ticks that were missed during an
-// outage run later. If an attempt throws, hangs, crashes or is interrupted by a deploy, the tick
-// runs again. Failures go to the logger.
+// Each tick runs on one replica, and only one tick runs at a time. Every report is needed, so all
+// ticks that were missed during an outage run later. If an attempt throws, hangs, crashes or is
+// interrupted by a deploy, the tick runs again. Failures go to the logger.
 const cron = new Cron(SCHEDULE, { timezone: 'UTC' });
 const reports = coordinator.job('reports', (after) => cron.nextRun(after), sendReport, {
-  timeoutMs: 5 * 60_000,
+  catchUp: 'all',
+  maxRunMs: 5 * 60_000,
   backoffMs: 1_000,
 });
 
@@ -89,6 +90,6 @@ await app.listen({ port: Number(PORT), host: PEER_URL ? 'localhost' : '0.0.0.0' 
 
 async function stop(): Promise<void> {
   await app.close(); // waits for requests
-  await node.close(); // stops the running work, then hands this member's vote to another one
+  await node.close(); // waits for the running work, then hands this member's vote to another one
 }
 process.once('SIGTERM', () => void stop()).once('SIGINT', () => void stop());

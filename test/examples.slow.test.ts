@@ -31,6 +31,7 @@ const EXPECTED: Readonly<Record<string, readonly RegExp[]>> = {
     /^api-3 reads: hello from api-1$/m,
     /reads: hello from the remaining members$/m,
   ],
+  'observability.ts': [/^raftkv_work_duration_seconds_count{kind="once",.*"success"} 1$/m],
   'partition-test.ts': [/^20 partitions: never two jobs at the same time, increasing tokens$/m],
 };
 /** By test/cluster/clients.slow.test.ts, with a running cluster, and by the last test here. */

@@ -2,80 +2,142 @@ import type { Clock } from '../lib/clock.js';
 import { Condition } from '../lib/condition.js';
 import type { Logger } from '../lib/logger.js';
 import { onAbort } from '../lib/on-abort.js';
+import { is, type Rules } from '../lib/options.js';
+import { checkOptions } from './arguments.js';
 import { closed } from './errors.js';
 
+/** A slow `close()` logs what it is waiting for after FIRST_REPORT_MS, and then every REPORT_MS. */
+const FIRST_REPORT_MS = 1_000;
+const REPORT_MS = 10_000;
+const MAX_REPORTED_NAMES = 20;
+
+/** The options of {@link Coordinator.close}, and of every `close` method that waits for work. */
+export interface CloseOptions {
+  /**
+   * If true, `close` fires the signals of running work and does not wait for it, so another client
+   * can begin while that work is still running. This also ends the wait of an earlier call.
+   */
+  readonly force?: boolean | undefined;
+}
+
+export const CLOSE: Rules<CloseOptions> = { force: is.boolean };
+
+interface Hold {
+  readonly name: string;
+  /** Whether the work ends by itself, so that it gets a grace period before its signal fires. */
+  readonly isFinite?: boolean | undefined;
+}
+
 /**
- * Closes a coordinator in three steps:
+ * Closes a coordinator, or one of its jobs, assignments or elections, in three steps:
  *
- * 1. `begun` fires. This ends all waiting calls, and aborts the signal of each lock.
- * 2. The application releases its locks. Meanwhile, lease renewals, reads and writes continue.
- * 3. `ended` fires. All other calls end, and the remaining leases are revoked.
+ * 1. `begun` fires, and background work stops. Finite work continues, and can make any call.
+ * 2. `interrupted` fires when the finite work has ended or the grace period is over. This ends all
+ *    waiting calls, and aborts the signal of each lock. Renewals, reads and writes continue.
+ * 3. `ended` fires when all work has ended and all locks are released. All other calls end, and the
+ *    remaining leases are revoked.
  *
- * Invariant: no lock passes to another client until the application has released it or the grace
- * period has ended.
+ * Invariant: unless closing is forced, it passes no lock to another client while its work runs.
  */
 export class Closing {
   /**
-   * The open leases and the lease revocations in flight. Step 3 of closing calls `close` on each of
-   * them and waits for the result. These `close` methods must not reject.
+   * The open leases, the lease revocations in flight, and the children. Step 3 calls `close` on
+   * each of them and waits for the result. These `close` methods must not reject.
    */
   readonly open = new Set<{ close(): Promise<void> }>();
   readonly #begun = new AbortController();
+  readonly #interrupted = new AbortController();
   readonly #ended = new AbortController();
-  /** Fires in step 1. Its reason is a COORDINATION_CLOSED error. */
+  /** The reason of all three signals is the same COORDINATION_CLOSED error. */
   readonly begun: AbortSignal = this.#begun.signal;
-  /** Fires in step 3, with the same reason as `begun`. */
+  readonly interrupted: AbortSignal = this.#interrupted.signal;
   readonly ended: AbortSignal = this.#ended.signal;
-  /**
-   * What step 2 waits for: held locks, and running work from `lead`, `once`, `job` and `assign`.
-   */
-  readonly #held = new Set<{ readonly name: string }>();
+  /** The closing of the whole coordinator. */
+  readonly root: Closing;
+  readonly #holds = new Set<Hold>();
   readonly #changed = new Condition();
+  #finiteHolds = 0;
+  #isForced = false;
+  #end: Promise<void> | undefined;
 
   constructor(
-    private readonly clientClosed: AbortSignal,
-    private readonly clock: Clock,
-    private readonly logger: Logger,
-    private readonly graceMs: number,
-  ) {}
+    private readonly settings: Readonly<{ clock: Clock; logger: Logger; graceMs: number }>,
+    private readonly name: string,
+    private readonly onClosed: () => void,
+    private readonly parent?: Closing,
+  ) {
+    this.root = parent ?? this;
+  }
+
+  /** Returns the closing of a part that can be closed alone, and that also closes with this one. */
+  child(name: string): Closing {
+    const entry = { close: () => child.close({ force: true }) };
+    const onClosed = (): void => {
+      removeListener();
+      this.open.delete(entry);
+    };
+    const child: Closing = new Closing(this.settings, name, onClosed, this);
+    const removeListener = onAbort(this.begun, () => void child.close());
+    this.open.add(entry);
+    return child;
+  }
 
   /**
-   * Registers a lock or a piece of work under `name`, so that step 2 of closing waits for it. The
-   * wait ends when the returned function is called, or when `leaseEnded` signals that the lease was
-   * closed or lost.
+   * Makes closing wait for a lock or a piece of work, until the returned function is called or
+   * `over` fires.
    */
-  waitFor(name: string, leaseEnded: AbortSignal): () => void {
-    const held = { name };
+  waitFor(hold: Hold, over: AbortSignal): () => void {
+    const releaseParent = this.parent?.waitFor(hold, over);
     const release = (): void => {
-      this.#held.delete(held);
+      if (this.#holds.delete(hold) && hold.isFinite) this.#finiteHolds--;
       this.#changed.notifyAll();
     };
-    this.#held.add(held);
-    const removeListener = onAbort(leaseEnded, release);
+    this.#holds.add(hold);
+    if (hold.isFinite) this.#finiteHolds++;
+    const removeListener = onAbort(over, release);
     return () => {
       removeListener();
       release();
+      releaseParent?.();
     };
   }
 
-  /** Performs the three steps. It must be called only once, and never rejects. */
-  async run(): Promise<void> {
-    const reason = closed();
+  /** Performs the three steps, once. Rejects only if the options are invalid. */
+  async close(options?: CloseOptions): Promise<void> {
+    checkOptions('close', options, CLOSE);
+    this.#isForced ||= options?.force === true;
+    this.#changed.notifyAll();
+    if (!this.begun.aborted) this.#end = this.#run();
+    // A listener of `begun` can call this method before `#end` is set.
+    await Promise.resolve();
+    return this.#end;
+  }
+
+  async #run(): Promise<void> {
+    const { clock, graceMs } = this.settings;
+    const reason = closed(this.name);
     this.#begun.abort(reason);
-    if (this.#held.size > 0 && this.graceMs > 0) await this.#untilReleased();
+    if (!this.parent?.begun.aborted) void this.#reportHolds();
+    const isFinished = () => this.#isForced || this.#finiteHolds === 0;
+    if (graceMs > 0 && !isFinished()) await this.#changed.waitUntil(isFinished, clock, graceMs);
+    this.#interrupted.abort(reason);
+    while (!this.#isForced && this.#holds.size > 0) await this.#changed.wait();
     this.#ended.abort(reason);
     // The calls that were just aborted may revoke their leases as they clean up. Yield to the event
     // loop so that these revocations are in `open` before the loop below waits for them.
-    await new Promise<void>((resolve) => this.clock.defer(resolve));
+    await new Promise<void>((resolve) => clock.defer(resolve));
     while (this.open.size > 0) await Promise.all([...this.open].map((one) => one.close()));
+    this.onClosed();
   }
 
-  async #untilReleased(): Promise<void> {
-    const { clock, graceMs, clientClosed } = this;
-    // Stop waiting if the client closes, because locks can then be neither renewed nor released.
-    await this.#changed.waitUntil(() => this.#held.size === 0, clock, graceMs, clientClosed);
-    if (this.#held.size === 0 || clientClosed.aborted) return;
-    const fields = { holds: [...this.#held].map(({ name }) => name), closeGraceMs: graceMs };
-    this.logger.warn(fields, 'work is still running after closeGraceMs and will lose its locks');
+  async #reportHolds(): Promise<void> {
+    const { clock, logger } = this.settings;
+    await clock.sleep(FIRST_REPORT_MS, this.ended);
+    while (!this.ended.aborted) {
+      const names = [...new Set([...this.#holds].map(({ name }) => name))];
+      const fields = { holds: names.slice(0, MAX_REPORTED_NAMES), count: names.length };
+      logger.warn(fields, 'close() is waiting for work to end or locks to be released');
+      await clock.sleep(REPORT_MS, this.ended);
+    }
   }
 }

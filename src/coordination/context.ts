@@ -23,6 +23,8 @@ import type { Call } from './types.js';
  * thousands of leases before it uses the first, and could not renew them all.
  */
 export const MAX_ACQUISITIONS = 128;
+/** The number of jobs that take a step at once, so that thousands of them delay no other call. */
+const MAX_JOB_STEPS = 32;
 
 /** The options of every coordinator. */
 export interface CoordinatorOptions {
@@ -34,8 +36,8 @@ export interface CoordinatorOptions {
   /** The timeout for calls that do not set `timeoutMs`, in milliseconds. Default: 5000. */
   readonly defaultTimeoutMs?: number | undefined;
   /**
-   * The maximum time that {@link Coordinator.close} waits for running work to end and for locks to
-   * be released, in milliseconds. Default: 5000.
+   * How long the work of `withLock`, `once` and `job` may continue after `close()` before its
+   * signal fires, in milliseconds. `close()` waits for the work in any case. Default: 5000.
    */
   readonly closeGraceMs?: number | undefined;
   /**
@@ -55,7 +57,7 @@ export const COORDINATOR: Rules<CoordinatorOptions> = {
 
 /** The options of {@link createCoordinator}. */
 export interface CreateCoordinatorOptions extends CoordinatorOptions {
-  /** The client that sends the requests. Closing it closes the coordinator with no grace period. */
+  /** The client that sends the requests. Closing it forces the coordinator to close. */
   readonly client: Client;
   /** If true, closing the coordinator also closes the client. Default: false. */
   readonly ownsClient?: boolean;
@@ -81,7 +83,7 @@ export interface Context {
   readonly deadlines: Deadlines;
   readonly closing: Closing;
   /**
-   * Aborts operations with COORDINATION_CLOSED. This signal is normally `closing.begun`. In a
+   * Aborts operations with COORDINATION_CLOSED. This signal is normally `closing.interrupted`. In a
    * context that `untilClosed` has returned, it is `closing.ended`.
    */
   readonly signal: AbortSignal;
@@ -98,8 +100,9 @@ export interface Context {
   /** The leases of released locks, which the next locks can use. */
   readonly spareLeases: Set<SpareLease>;
   readonly acquisitions: Limiter;
-  /** Closes the coordinator. It is safe to call this more than once. */
-  readonly close: () => Promise<void>;
+  readonly jobSteps: Limiter;
+  /** The open jobs, assignments and elections, by kind and name. */
+  readonly participants: Map<string, Closing>;
 }
 
 /** A lease that has no keys and is not renewed. */
@@ -147,15 +150,12 @@ export function createContext(options: CreateCoordinatorOptions): Context {
   checkOptions('a coordinator', settings, COORDINATOR);
   const { namespace = '', defaultTimeoutMs = 5_000, closeGraceMs = 5_000 } = settings;
   const logger = coordinatorLogger(clock, settings.logger);
-  const closing = new Closing(client.closed, clock, logger, closeGraceMs);
-  let end: Promise<void> | undefined;
-  const close = () =>
-    (end ??= closing.run().then(() => {
-      removeListener();
-      if (ownsClient) client.close();
-    }));
+  const closing = new Closing({ clock, logger, graceMs: closeGraceMs }, 'the coordinator', () => {
+    removeListener();
+    if (ownsClient) client.close();
+  });
   // No operation can finish without the client, so close the coordinator when the client closes.
-  const removeListener = onAbort(client.closed, () => void close());
+  const removeListener = onAbort(client.closed, () => void closing.close({ force: true }));
   const context: Context = {
     client,
     prefix: '',
@@ -166,17 +166,18 @@ export function createContext(options: CreateCoordinatorOptions): Context {
     defaultTimeoutMs: defaultTimeout(defaultTimeoutMs),
     deadlines: new Deadlines(clock),
     closing,
-    signal: closing.begun,
+    signal: closing.interrupted,
     additions: new Map(),
     recordLeases: new Set(),
     spareLeases: new Set(),
     acquisitions: new Limiter(clock, MAX_ACQUISITIONS),
-    close,
+    jobSteps: new Limiter(clock, MAX_JOB_STEPS),
+    participants: new Map(),
   };
   return withPrefix(context, namespace);
 }
 
-/** Returns a context whose operations continue during the grace period of `close()`. */
+/** Returns a context whose operations continue while `close()` waits for work. */
 export function untilClosed(context: Context): Context {
   return { ...context, signal: context.closing.ended };
 }
@@ -254,14 +255,18 @@ export class Operation {
     return this.context.client.txn(txn, this.repeatable);
   }
 
-  /** Runs `requests` when fewer than MAX_ACQUISITIONS others are running. */
-  async inTurn<T>(requests: () => Promise<T>): Promise<T> {
-    const { acquisitions } = this.context;
-    if (!(await acquisitions.enter(1, this.#deadline, this.signal))) throw notSentInTime('');
+  /** Like `repeatableTxn`, for a release or a result, which must not wait behind other calls. */
+  urgentTxn(txn: Txn): Promise<TxnResponse> {
+    return this.context.client.txn(txn, { ...this.repeatable, isUrgent: true });
+  }
+
+  /** Runs `requests` as soon as `limiter` has room. */
+  async inTurn<T>(limiter: Limiter, requests: () => Promise<T>): Promise<T> {
+    if (!(await limiter.enter(1, this.#deadline, this.signal))) throw notSentInTime('');
     try {
       return await requests();
     } finally {
-      acquisitions.leave(1);
+      limiter.leave(1);
     }
   }
 

@@ -1,5 +1,6 @@
 import { is } from '../lib/options.js';
 import { checkArgument, checkCall, checkOptions } from './arguments.js';
+import type { CloseOptions } from './closing.js';
 import { CODEC, type Codec, type StandardSchema, text, toCodec } from './codecs.js';
 import {
   type Context,
@@ -9,6 +10,7 @@ import {
   untilClosed,
   withPrefix,
 } from './context.js';
+import { badArgument } from './errors.js';
 import {
   type DeleteResult,
   KeyStore,
@@ -20,19 +22,19 @@ import {
 } from './kv.js';
 import { Lease } from './lease.js';
 import { type AssignedItem, Assignment, type AssignOptions } from './recipes/assign.js';
-import { Barrier } from './recipes/barrier.js';
 import { Counter } from './recipes/counter.js';
 import {
+  Candidate,
   type ElectedLeader,
-  lead,
   leader,
   type LeaderTerm,
   type LeadOptions,
 } from './recipes/election.js';
 import { findHolder } from './recipes/find-holder.js';
 import { Job } from './recipes/job.js';
-import type { JobOptions, Schedule } from './recipes/job-policy.js';
-import type { JobRun } from './recipes/job-runner.js';
+import type { JobRun } from './recipes/job-attempt.js';
+import type { JobOptions } from './recipes/job-policy.js';
+import type { Schedule } from './recipes/job-schedule.js';
 import {
   exclusiveLock,
   type Lock,
@@ -46,7 +48,6 @@ import {
 } from './recipes/lock.js';
 import { type LiveMap, mirror, type MirrorOptions } from './recipes/mirror.js';
 import { once, type OnceOptions, type OnceResult } from './recipes/once.js';
-import { Queue } from './recipes/queue.js';
 import { register, type RegisterOptions, type Registration } from './recipes/registration.js';
 import { type SingleKey, watch, type WatchEvent, type WatchOptions } from './recipes/watch.js';
 import type { Claim } from './recipes/work.js';
@@ -59,6 +60,12 @@ export interface NamespaceOptions<CodecOrSchema> {
   /** The codec or schema that determines the type of the values and how they are stored. */
   readonly codec: CodecOrSchema;
 }
+
+/** A view of a coordinator. It has all methods except `close`, and closes with the coordinator. */
+export type Namespace<T = string, Input = T> = Omit<
+  Coordinator<T, Input>,
+  'close' | typeof Symbol.asyncDispose
+>;
 
 /**
  * Creates a coordinator that uses an existing client. Most applications call `connect` or
@@ -84,13 +91,15 @@ export function createCoordinator(options: CreateCoordinatorOptions): Coordinato
  *   defaults are optional
  */
 export class Coordinator<in out T = string, in Input = T> implements AsyncDisposable {
-  /** The context for waiting calls and background work. `close()` aborts both immediately. */
+  /** The context for waiting calls and background work. */
   readonly #context: Context;
-  /** Performs reads and writes. They remain available during the grace period of `close()`. */
+  /** Performs reads and writes. They remain available while `close()` waits for work. */
   readonly #store: KeyStore<T, Input>;
+  readonly #isView: boolean;
 
   /** @internal */
-  constructor(context: Context, codec: Codec<T, Input>) {
+  constructor(context: Context, codec: Codec<T, Input>, isView = false) {
+    this.#isView = isView;
     this.#context = context;
     this.#store = new KeyStore(untilClosed(context), codec);
   }
@@ -251,7 +260,7 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
    * Waits until this client owns the lock. Clients get it in the order of their calls. Names do not
    * form a hierarchy: other keys and locks below `<name>/` do not block this lock.
    *
-   * @throws {@link CoordinationError} `COORDINATION_LOCK_TIMEOUT` after `waitMs`
+   * @throws {@link CoordinationError} `COORDINATION_TIMEOUT` after `waitMs`
    * @example
    * ```ts
    * await using lock = await coordinator.lock('locks/invoices', { waitMs: 60_000 });
@@ -280,7 +289,7 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
    * Waits for the lock, runs `work`, and always releases the lock. Returns the result of `work`, or
    * rejects with its error.
    *
-   * @throws {@link CoordinationError} `COORDINATION_LOCK_TIMEOUT` after `waitMs`;
+   * @throws {@link CoordinationError} `COORDINATION_TIMEOUT` after `waitMs`;
    *   `COORDINATION_LEASE_LOST` with `maybeApplied` if the lock was lost before `work` returned
    * @example
    * ```ts
@@ -297,8 +306,8 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
 
   /**
    * Runs `work` on one of the clients that call this with the same key. The other clients wait
-   * until the work is done, and then get `{ ran: false }`. Later calls also get that result, until
-   * `keepMs` has passed.
+   * until the work is done, and then get `{ ran: false }`. All later calls also get that result,
+   * unless you delete the key or set `keepMs`.
    *
    * The work counts as done only if `work` returns without throwing. If `work` throws, this call
    * rejects with that error. If `work` throws or its process dies, a waiting or later call runs the
@@ -325,9 +334,12 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
 
   /**
    * Runs `work` for each tick (scheduled time) of a schedule, on one of the application's replicas
-   * that call this with the same name. Ticks run one at a time, oldest first, including ticks that
-   * were missed during an outage. If `work` throws or times out, or if its process dies, the tick
-   * is retried, up to `maxAttempts` attempts in total.
+   * that call this with the same name. Ticks run one at a time. If several were missed, only the
+   * latest runs, unless you set `catchUp`. If `work` throws or its process dies, the tick is
+   * retried, up to `maxAttempts` attempts in total.
+   *
+   * A second call with the same name on this coordinator closes the first job and replaces it. The
+   * same applies to `assign` and `lead`.
    *
    * @param schedule a function that returns the first tick after the given time
    * @example
@@ -381,25 +393,18 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
   }
 
   /**
-   * Campaigns for leadership and runs `work` while this client leads. If the leadership is lost,
-   * the call waits up to ten seconds for `work` to end, ignores its result, and campaigns again.
-   *
-   * If `work` ends while this client leads, the call resolves or rejects as `work` did. When
-   * `options.signal` fires or the coordinator is closed, the call aborts `term.signal`, waits for
-   * `work`, resigns and resolves. In that case it rejects only if `work` throws an error that is
-   * not caused by the abort.
+   * Campaigns for leadership until the candidate is closed, and runs `work` each time that it is
+   * elected. If `work` returns, this replica keeps leading. If `work` throws, the replica resigns
+   * and campaigns again after a backoff. If the leadership is lost, the replica waits up to ten
+   * seconds for `work` to end, and campaigns again.
    *
    * @example
    * ```ts
-   * await coordinator.lead('scheduler', ({ signal }) => runScheduler({ signal }), { value: 'a' });
+   * coordinator.lead('scheduler', ({ signal }) => runScheduler({ signal }), { value: 'a' });
    * ```
    */
-  lead(
-    name: string,
-    work: (term: LeaderTerm) => void | Promise<void>,
-    options?: LeadOptions,
-  ): Promise<void> {
-    return lead(this.#context, name, work, options);
+  lead(name: string, work: (term: LeaderTerm) => unknown, options?: LeadOptions): Candidate {
+    return new Candidate(this.#context, name, work, options);
   }
 
   /**
@@ -421,26 +426,13 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
     return new ReadWriteLock(this.#context, name);
   }
 
-  /** Returns the barrier that is stored in this key. */
-  barrier(key: string): Barrier {
-    return new Barrier(this.#context, key);
-  }
-
-  /** Returns the queue that is stored below `<name>/`. Its items use this namespace's codec. */
-  queue(name: string): Queue<T, Input> {
-    return new Queue(this.#context, this.#store, name);
-  }
-
-  /**
-   * Returns a view that adds a prefix to all keys and names. The view has the same codec, and is
-   * closed together with this coordinator. Calling `close` on the view has no effect.
-   */
-  namespace(prefix: string): Coordinator<T, Input>;
+  /** Returns a view that adds a prefix to all keys and names. The view has the same codec. */
+  namespace(prefix: string): Namespace<T, Input>;
   /** A view whose codec is `json(schema)`. */
   namespace<UInput, U extends UInput>(
     prefix: string,
     options: NamespaceOptions<StandardSchema<UInput, U>>,
-  ): Coordinator<U, UInput>;
+  ): Namespace<U, UInput>;
   /**
    * Returns a view that adds `prefix` to all keys and names, and uses `codec` for its values. The
    * prefix can be empty.
@@ -455,17 +447,17 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
   namespace<U, UInput = U>(
     prefix: string,
     options: NamespaceOptions<Codec<U, UInput>>,
-  ): Coordinator<U, UInput>;
+  ): Namespace<U, UInput>;
   namespace<U, UInput>(
     prefix: string,
     options?: NamespaceOptions<Codec<U, UInput> | StandardSchema<unknown, U>>,
-  ): Coordinator<T, Input> | Coordinator<U, UInput> {
+  ): Namespace<T, Input> | Namespace<U, UInput> {
     checkArgument('the prefix of namespace', prefix, is.string);
     checkOptions('namespace', options, { codec: is.defined(CODEC) });
-    const context = { ...withPrefix(this.#context, prefix), async close() {} };
+    const context = withPrefix(this.#context, prefix);
     return options?.codec === undefined
-      ? new Coordinator(context, this.#store.codec)
-      : new Coordinator(context, toCodec(options.codec));
+      ? new Coordinator(context, this.#store.codec, true)
+      : new Coordinator(context, toCodec(options.codec), true);
   }
 
   /** Returns the cluster status as one member sees it. It works even without a leader. */
@@ -475,17 +467,19 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
   }
 
   /**
-   * Closes the coordinator gracefully. It ends watches and waiting calls, aborts the signal of each
-   * lock, and aborts the work that `lead`, `once`, `job` and `assign` are running. Then it waits up
-   * to `closeGraceMs` for running work to end and for the locks to be released. During that time,
-   * the work can still read and write keys. Finally it revokes all leases, which takes at most two
-   * seconds.
+   * Closes the coordinator, without handing over a lock, tick or item whose work is still running.
+   * No new tick begins, and the signals of `lead` and `assign` fire. The work of `withLock`, `once`
+   * and `job` gets `closeGraceMs` to finish. Then all other signals fire, and watches and waiting
+   * calls end. The method waits until all work has ended and all locks are released, however long
+   * that takes, and logs what it is waiting for. Finally it revokes all leases, which takes at most
+   * two seconds.
    *
-   * This method never rejects, and is safe to call more than once. Do not await it inside a `work`
-   * callback, because it waits for that callback to end.
+   * It is safe to call this method more than once. Do not await it inside a `work` callback, or
+   * while you hold a lock, because it would wait forever.
    */
-  close(): Promise<void> {
-    return this.#context.close();
+  async close(options?: CloseOptions): Promise<void> {
+    if (this.#isView) throw badArgument('a namespace cannot be closed: close its coordinator');
+    return this.#context.closing.close(options);
   }
 
   /** Calls {@link Coordinator.close}. */

@@ -1,5 +1,5 @@
 import { RaftkvError } from '../lib/errors.js';
-import type { Holder } from './types.js';
+import type { Cancellable, Holder } from './types.js';
 
 /**
  * The kinds of errors of a coordinator.
@@ -7,9 +7,8 @@ import type { Holder } from './types.js';
  * | code                      | what happened                                                  |
  * |---------------------------|----------------------------------------------------------------|
  * | COORDINATION_CLOSED       | the coordinator was closed before or during the call           |
- * | COORDINATION_TIMEOUT      | a wait or a job's attempt exceeded `waitMs` or `timeoutMs`     |
- * | COORDINATION_CONFLICT     | a `put` condition failed, or a registered key was overwritten  |
- * | COORDINATION_LOCK_TIMEOUT | another client owned the lock for all of `waitMs`              |
+ * | COORDINATION_TIMEOUT      | a wait exceeded its limit, or a job's attempt `maxRunMs`       |
+ * | COORDINATION_CONFLICT     | a `put` condition failed, or another client disagrees          |
  * | COORDINATION_LEASE_LOST   | a lease and its keys have expired, or may have expired         |
  * | COORDINATION_REASSIGNED   | an item of `assign` must go to another replica, or was removed |
  * | COORDINATION_GAVE_UP      | a job has given up on a tick (a scheduled run)                 |
@@ -20,7 +19,6 @@ export type CoordinationErrorCode =
   | 'COORDINATION_CLOSED'
   | 'COORDINATION_TIMEOUT'
   | 'COORDINATION_CONFLICT'
-  | 'COORDINATION_LOCK_TIMEOUT'
   | 'COORDINATION_LEASE_LOST'
   | 'COORDINATION_REASSIGNED'
   | 'COORDINATION_GAVE_UP'
@@ -81,6 +79,11 @@ export function hasCode(
   ...codes: CoordinationErrorCode[]
 ): thrown is CoordinationError {
   return thrown instanceof CoordinationError && codes.includes(thrown.code);
+}
+
+/** Whether the call's own wait has timed out. Its signal can fire with the same code. */
+export function hasWaitedTooLong(thrown: unknown, call?: Cancellable): thrown is CoordinationError {
+  return hasCode(thrown, 'COORDINATION_TIMEOUT') && thrown !== call?.signal?.reason;
 }
 
 export function badArgument(why: string): CoordinationError {

@@ -2,7 +2,7 @@
  * Both `raftkv` and `raftkv/client` export these types, codecs and the coordinator's error class.
  */
 export type { ConsoleLogger, Logger } from '../lib/logger.js';
-export type { CallMessage, LeaseMessage, LockMessage } from '../lib/diagnostics.js';
+export type { CallMessage, LeaseMessage, LockMessage, WorkMessage } from '../lib/diagnostics.js';
 export {
   bytes,
   type Codec,
@@ -12,18 +12,21 @@ export {
   type StandardSchema,
   text,
 } from './codecs.js';
+export type { CloseOptions } from './closing.js';
 export type { CoordinatorOptions } from './context.js';
-export type { Coordinator, NamespaceOptions } from './coordinator.js';
+export type { Coordinator, Namespace, NamespaceOptions } from './coordinator.js';
 export { CoordinationError, type CoordinationErrorCode } from './errors.js';
 export type { DeleteResult, ListOptions, PutOptions, PutResult, ReadOptions } from './kv.js';
 export type { Lease } from './lease.js';
 export type { AssignedItem, Assignment, AssignOptions } from './recipes/assign.js';
-export type { Barrier } from './recipes/barrier.js';
 export type { Counter } from './recipes/counter.js';
-export type { ElectedLeader, LeaderTerm, LeadOptions } from './recipes/election.js';
-export type { Job, JobStatus, TickStatus } from './recipes/job.js';
-export type { JobOptions, Schedule } from './recipes/job-policy.js';
-export type { JobRun } from './recipes/job-runner.js';
+export type { Candidate, ElectedLeader, LeaderTerm, LeadOptions } from './recipes/election.js';
+export type { Job } from './recipes/job.js';
+export type { JobRun } from './recipes/job-attempt.js';
+export type { JobOptions } from './recipes/job-policy.js';
+export type { Schedule } from './recipes/job-schedule.js';
+export type { TickStatus } from './recipes/job-state.js';
+export type { JobStatus } from './recipes/job-status.js';
 export type {
   Lock,
   LockOptions,
@@ -33,14 +36,12 @@ export type {
 } from './recipes/lock.js';
 export type { LiveMap, MirrorOptions } from './recipes/mirror.js';
 export type { OnceOptions, OnceResult } from './recipes/once.js';
-export type { Queue } from './recipes/queue.js';
 export type { RegisterOptions, Registration } from './recipes/registration.js';
 export type {
   DeleteEvent,
   PutEvent,
   SingleKey,
   SyncEvent,
-  WaitOptions,
   WatchEvent,
   WatchOptions,
 } from './recipes/watch.js';

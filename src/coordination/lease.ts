@@ -29,14 +29,17 @@ const DEFAULT_TTL_MS = 10_000;
 
 type Grant = Omit<SpareLease, 'close'>;
 
-/** Sends a transaction that deletes all keys of a lease if its comparison is true. */
-type DeleteKeys = (call: CallOptions) => Promise<TxnResponse>;
+/** Deletes all keys of a lease. Resolves to whether they are certainly gone. */
+type DeleteKeys = (call: CallOptions) => Promise<boolean>;
 
 /** A lease that renews itself until it is closed or lost. Its keys are deleted when it ends. */
 export class Lease implements AsyncDisposable {
   /** The ID of the lease, as 16 hexadecimal digits. */
   readonly id: string;
-  /** The same ID in the form that the etcd API takes. */
+  /**
+   * The same ID in the form that the etcd API takes.
+   * @internal
+   */
   readonly leaseId: bigint;
   /**
    * True if the lease may have keys that its recipe does not know, so that it must not be reused.
@@ -265,8 +268,8 @@ async function keepAsSpare(context: Context, grant: Grant, deleteKeys: DeleteKey
   const { clock, closing, spareLeases } = context;
   const deadline = clock.now() + REVOKE_TIMEOUT_MS;
   const call = { timeoutMs: REVOKE_TIMEOUT_MS / 3, isUrgent: true };
-  const response = await deleteKeys(call).catch(() => undefined);
-  if (!response?.succeeded || spareLeases.size >= MAX_SPARE_LEASES) {
+  const isEmpty = await deleteKeys(call).catch(() => false);
+  if (!isEmpty || spareLeases.size >= MAX_SPARE_LEASES) {
     return revoke(context, grant.id, deadline - clock.now());
   }
   const spare: SpareLease = {
@@ -277,12 +280,12 @@ async function keepAsSpare(context: Context, grant: Grant, deleteKeys: DeleteKey
     },
   };
   spareLeases.add(spare);
-  closing.open.add(spare);
+  closing.root.open.add(spare);
 }
 
 function removeSpare({ spareLeases, closing }: Context, spare: SpareLease): void {
   spareLeases.delete(spare);
-  closing.open.delete(spare);
+  closing.root.open.delete(spare);
 }
 
 export const LEASE = rule('the result of lease()', (value) => value instanceof Lease);

@@ -3,6 +3,7 @@ import { resolve } from 'node:path';
 import { ClusterClient, type ClusterClientOptions } from '../client/cluster-client.js';
 import { toClientError } from '../client/errors.js';
 import { ConfigError } from '../config/errors.js';
+import { CLOSE, type CloseOptions } from '../coordination/closing.js';
 import { COORDINATOR, type CoordinatorOptions } from '../coordination/context.js';
 import { type Coordinator, createCoordinator } from '../coordination/coordinator.js';
 import type { Call } from '../coordination/types.js';
@@ -225,8 +226,11 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
    * once.
    * @throws NodeError NODE_CLOSE_TIMEOUT when the member does not stop in time
    */
-  close(): Promise<void> {
-    return (this.#closing ??= this.#close());
+  close(options?: CloseOptions): Promise<void> {
+    checkOptions('close', options, CLOSE);
+    this.#closing ??= this.#close();
+    for (const coordinator of this.#open.values()) void coordinator?.close(options);
+    return this.#closing;
   }
 
   /** The same as {@link close}, for `await using`. */

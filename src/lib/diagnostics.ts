@@ -20,13 +20,28 @@ export interface CallMessage {
   readonly error?: unknown;
 }
 
+/** The context object of the tracing channel `raftkv:work`, for one call of a `work` function. */
+export interface WorkMessage {
+  /** The recipe: `withLock`, `lead`, `once`, `job` or `assign`, in the order of these values. */
+  readonly kind: 'lock' | 'election' | 'once' | 'job' | 'assignment';
+  /** The name that was passed to the recipe, including the namespace's prefix. */
+  readonly name: string;
+  /** The fencing token. */
+  readonly token: number;
+  /** For a job: the scheduled time. */
+  readonly tick?: Date;
+  /** For a job: the number of the attempt. */
+  readonly attempt?: number;
+  /** For an assignment: the item. */
+  readonly item?: string;
+  /** What the work has thrown, when it has failed. */
+  readonly error?: unknown;
+}
+
 /** The message of the channels `raftkv:lock:acquired` and `raftkv:lock:ended`. */
 export interface LockMessage {
-  /**
-   * What was acquired. `lock` is a lock, `term` is a term of leadership that was acquired with
-   * `lead()`, and `claim` is a claim that was made by `once()`.
-   */
-  readonly kind: 'lock' | 'term' | 'claim';
+  /** What was acquired: a lock, the leadership of an election, or the right to run `once`. */
+  readonly kind: 'lock' | 'election' | 'once';
   /** The name of what was acquired, including the namespace's prefix. */
   readonly name: string;
   /** The fencing token. */
@@ -52,6 +67,7 @@ interface Channel<Message> {
 }
 
 export const callChannel = tracingChannel<object, CallMessage>('raftkv:call');
+export const workChannel = tracingChannel<object, WorkMessage>('raftkv:work');
 export const lockAcquiredChannel: Channel<LockMessage> = channel('raftkv:lock:acquired');
 export const lockEndedChannel: Channel<LockMessage> = channel('raftkv:lock:ended');
 export const leaseLostChannel: Channel<LeaseMessage> = channel('raftkv:lease:lost');

@@ -312,13 +312,15 @@ export class TestCluster implements AsyncDisposable {
   }
 
   /**
-   * Closes all coordinators, so that they release their locks and leases, and then stops the
-   * cluster. Calling it again has no effect.
+   * Closes all coordinators without waiting for their work, and then stops the cluster.
+   * Calling it again has no effect.
    */
   async close(): Promise<void> {
     if (this.#isClosed) return;
     this.#isClosed = true;
-    const closing = Promise.all([...this.#coordinators].map((coordinator) => coordinator.close()));
+    const closing = Promise.all(
+      [...this.#coordinators].map((coordinator) => coordinator.close({ force: true })),
+    );
     for (const client of this.#clients) client.close();
     if (!this.#isRunning) await this.run(closing);
     for (const member of this.#members) if (member.isUp) member.crash();

@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { type EmbeddedNode, startNode } from '../../src/index.js';
 import { assertMode } from '../systems.js';
+import { until } from '../until.js';
 import { command, type Surroundings } from './in-process.js';
 
 const folder = mkdtempSync(join(tmpdir(), 'raftkv-commands-'));
@@ -456,4 +457,32 @@ test('holder', async () => {
     'holder held -w json': `${JSON.stringify({ host, pid, since, token, lease: lease.id })}\n`,
   });
   await assertFails({ 'holder free': [1, /nobody holds free.* free\/TICK/] });
+});
+
+test('job list and job status', async () => {
+  await using coordinator = node.coordinator({ namespace: 'billing/' });
+  const next = new Date('2100-01-01T00:00:00Z');
+  const job = coordinator.job(
+    'invoices',
+    (after) => (after < next ? next : null),
+    () => 0,
+  );
+  const tick = (await job.runNow()).toISOString();
+  await until('it has run', async () => (await job.status()).lastSuccess !== undefined);
+  const output = async (line: string) => (await command(line.split(' '), { environment })).stdout;
+  assert.match(
+    await output('job list'),
+    new RegExp(`billing/invoices ... ${tick} ... +- ... +- ... 2100-`),
+  );
+  assert.match(
+    await output('job status billing/invoices'),
+    new RegExp(
+      `^last success: tick ${tick}, attempt 1, process ${process.pid} on .*\\nlast failure: -\\nnext tick: 2100-`,
+    ),
+  );
+  await assertPrints({
+    'job status billing/invoices -w json': `${JSON.stringify(await job.status())}\n`,
+    'job list other/ -w json': '[]\n',
+  });
+  await assertFails({ 'job status invoices': [1, /there is no job invoices; `raftkv job list`/] });
 });

@@ -8,6 +8,7 @@ import {
   type ConnectOptions,
   type Coordinator,
 } from '../../src/client.js';
+import { leadOnce } from '../coordination/support.js';
 import { until } from '../until.js';
 
 /** Leaves CPU time for the members. */
@@ -99,7 +100,9 @@ export function locks(client: Coordinator, owned: Ownership): Workload {
 
 export function terms(client: Coordinator, owned: Ownership): Workload {
   const lead = () =>
-    client.lead('office', (term) => owned.hold(term, client.get('any')), { ttlMs: LOCK_TTL_MS });
+    leadOnce(client, 'office', (term) => owned.hold(term, client.get('any')), {
+      ttlMs: LOCK_TTL_MS,
+    });
   return new Workload('elections', () => insist(lead));
 }
 

@@ -36,7 +36,6 @@ before(async () => {
   client = await connect({
     endpoints: cluster.endpoints,
     defaultTimeoutMs: 60_000,
-    closeGraceMs: 0,
   });
   await client.put('/config/database', '{"host":"db.internal","id":9007199254740993}');
   await client.put('/config/motd', 'Welcome');
@@ -44,7 +43,7 @@ before(async () => {
 
 after(async () => {
   await browser?.close();
-  await client?.close();
+  await client?.close({ force: true });
   await cluster?.destroy();
 });
 

@@ -11,6 +11,7 @@ async function everythingIsClosed(coordinator: Coordinator): Promise<void> {
   const work = () => {};
   assert.throws(() => coordinator.job('k', () => null, work), CLOSED);
   assert.throws(() => coordinator.assign('k', [], work), CLOSED);
+  assert.throws(() => coordinator.lead('k', work), CLOSED);
   const calls = [
     coordinator.get('k'),
     coordinator.put('k', 'v'),
@@ -27,10 +28,7 @@ async function everythingIsClosed(coordinator: Coordinator): Promise<void> {
     coordinator.tryLock('k'),
     coordinator.lock('k'),
     coordinator.withLock('k', work),
-    coordinator.lead('k', work),
     coordinator.semaphore('k', 1).acquire(),
-    coordinator.queue('k').take(),
-    coordinator.barrier('k').wait(),
     coordinator.status(),
     coordinator.namespace('n').get('k'),
   ];
@@ -39,9 +37,8 @@ async function everythingIsClosed(coordinator: Coordinator): Promise<void> {
 
 /** close() in every state. */
 export const CLOSING: Cases = {
-  async 'close() releases locks and leases, and ends waiting calls'(scene) {
+  async 'a forced close() releases locks and leases, and ends waiting calls'(scene) {
     const { coordinator, other, own, raw, name, until } = scene;
-    await other.barrier(`${name}-barrier`).hold();
     const kept = await other.lock(`${name}/kept`);
 
     const lease = await own.lease(60_000);
@@ -54,20 +51,17 @@ export const CLOSING: Cases = {
     ];
     const watches = [new Collected(own.watch('')), new Collected(own.leader('office'))];
     for (const watch of watches) await watch.at(0);
-    const campaigns = [1, 2].map(() =>
-      own.lead('office', async ({ signal }) => void (await once(signal, 'abort'))),
-    );
-    const waiting = [
-      own.lock('kept'),
-      own.queue('queue').take(),
-      coordinator.barrier(`${name}-barrier`).wait(),
-    ].map(isClosed);
+    own.lead('office', ({ signal }) => once(signal, 'abort'));
+    own.lead('kept', () => assert.fail('it is elected'));
+    const waiting = [own.lock('kept')].map(isClosed);
     await until(
       'both campaign',
-      async () => (await keysUnder(raw, `${name}/office/`)).length === 2,
+      async () =>
+        (await keysUnder(raw, `${name}/`)).filter((key) => /^(office|kept)\//.test(key)).length ===
+        4,
     );
 
-    await Promise.all([coordinator.close(), coordinator.close(), ...waiting, ...campaigns]);
+    await Promise.all([coordinator.close(), coordinator.close({ force: true }), ...waiting]);
     for (const { ended } of watches) assert.equal(await ended, null);
     for (const { signal } of held) assert.equal(signal.aborted, true);
     const id = kept.lease.leaseId.toString(16);

@@ -32,8 +32,7 @@ export function contract(kind: string, open: () => Promise<Fixture>, skip: strin
       const raw = fixture.client();
       const joined: Scene['coordinator'][] = [];
       const join: Scene['join'] = (options) => {
-        // Tests can end with locks that they have not released.
-        joined.unshift(fixture.coordinator({ closeGraceMs: 0, ...options }));
+        joined.unshift(fixture.coordinator(options));
         return joined[0]!;
       };
       const [coordinator, other] = [join(), join()];
@@ -49,7 +48,8 @@ export function contract(kind: string, open: () => Promise<Fixture>, skip: strin
         until: fixture.until ?? until,
       };
       await suite.test(title, { timeout: 60_000 }, async () => void (await run(play(scene))));
-      await run(Promise.all(joined.map((one) => one.close())));
+      // Tests can end with locks that they have not released.
+      await run(Promise.all(joined.map((one) => one.close({ force: true }))));
       raw.close();
     }
   });

@@ -131,7 +131,7 @@ export const KEYS: Cases = {
       assert.match(key, /^lock\/[0-9a-f]+$/);
     });
     assert.equal((await inner.delete({ prefix: '' })).deleted, 1);
-    await inner.close();
+    await assert.rejects((inner as unknown as typeof coordinator).close(), /close its coordinator/);
     assert.equal(await inner.get('key'), undefined);
   },
 

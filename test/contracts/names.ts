@@ -1,9 +1,10 @@
 import assert from 'node:assert/strict';
 import { opPut } from '../../src/client/messages.js';
 import type { CoordinationError } from '../../src/coordination/index.js';
+import { leadOnce } from '../coordination/support.js';
 import { type Cases, Collected, keysUnder } from './support.js';
 
-const LOCK_TIMEOUT = { code: 'COORDINATION_LOCK_TIMEOUT' };
+const LOCK_TIMEOUT = { code: 'COORDINATION_TIMEOUT' };
 const AT_ONCE = { waitMs: 0 };
 
 /** Names are flat, and each has a holder that others can ask for. */
@@ -78,22 +79,14 @@ export const NAMES: Cases = {
     }
   },
 
-  async 'other keys count neither as election candidates nor as queue items'({
-    coordinator,
-    raw,
-    name,
-  }) {
+  async 'an election ignores other keys below its name'({ coordinator, raw, name }) {
     await raw.txn({ success: Array.from({ length: 20 }, (_, at) => opPut(`${name}/${at}`, 'x')) });
     const seen = new Collected(coordinator.leader(name));
     assert.equal(await seen.at(0), undefined);
-    const queue = coordinator.queue(name);
     const lead = async (): Promise<void> => {
       assert.equal((await seen.at(1))?.value, 'me');
-      await assert.rejects(queue.take(AT_ONCE), { code: 'COORDINATION_TIMEOUT' });
-      await queue.add('item');
-      assert.equal(await queue.take(), 'item');
     };
-    await coordinator.lead(name, lead, { value: 'me' });
+    await leadOnce(coordinator, name, lead, { value: 'me' });
     assert.equal((await keysUnder(raw, `${name}/`)).length, 20);
   },
 
@@ -129,7 +122,7 @@ export const NAMES: Cases = {
         ['me'],
       );
     };
-    await one.lead('/e', lead, { value: 'me' });
+    await leadOnce(one, '/e', lead, { value: 'me' });
     for (const free of ['/l', '/o', '/e']) assert.equal(await other.holder(free), undefined);
     assert.deepEqual(await keysUnder(raw, `${name}/`), ['o']);
   },

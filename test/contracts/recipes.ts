@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { type LeaderTerm, type Lock } from '../../src/coordination/index.js';
-import { every } from '../coordination/support.js';
+import { every, leadOnce } from '../coordination/support.js';
 import { type Cases, Collected, keysUnder } from './support.js';
 
-/** Registrations, semaphores, elections, barriers, jobs, assignments, counters and queues. */
+/** Registrations, semaphores, elections, jobs, assignments and counters. */
 export const RECIPES: Cases = {
   async 'a lock is renewed'({ coordinator, until, name }) {
     await using lock = await coordinator.lock(name);
@@ -55,7 +55,7 @@ export const RECIPES: Cases = {
     for (let released = 0; released < 3; released++) {
       await until('all permits are taken', () => owners.length >= 3 + released);
       const oneMore = semaphore().acquire({ waitMs: 50 });
-      await assert.rejects(oneMore, { code: 'COORDINATION_LOCK_TIMEOUT' });
+      await assert.rejects(oneMore, { code: 'COORDINATION_TIMEOUT' });
       assert.equal(owners.length, 3 + released);
       await owners[released]?.release();
     }
@@ -63,7 +63,7 @@ export const RECIPES: Cases = {
     for (const owner of owners.slice(3)) owner.throwIfLost();
   },
 
-  async 'the next candidate leads when the work of the leader ends'({ coordinator, other, name }) {
+  async 'the next candidate leads when the leader resigns'({ coordinator, other, name }) {
     const seen = new Collected(other.leader(name));
     assert.equal(await seen.at(0), undefined);
     let next: Promise<void> | undefined;
@@ -71,12 +71,14 @@ export const RECIPES: Cases = {
     const lead = async (term: LeaderTerm) => {
       const { token } = term;
       assert.deepEqual(await seen.at(1), { value: 'one', token });
-      next = other.lead(name, (later) => assert.ok(term.signal.aborted && later.token > token));
+      next = leadOnce(other, name, (later) =>
+        assert.ok(term.signal.aborted && later.token > token),
+      );
       await term.proclaim('one more');
       assert.deepEqual(await seen.at(2), { value: term.value, token });
       late = () => term.proclaim('too late');
     };
-    await coordinator.lead(name, lead, { value: 'one' });
+    await leadOnce(coordinator, name, lead, { value: 'one' });
     await next;
     await assert.rejects(late(), { code: 'COORDINATION_LEASE_LOST' });
   },
@@ -93,17 +95,6 @@ export const RECIPES: Cases = {
     let runs = 0;
     await Promise.all([join(), join(), join(), join()].map((one) => one.once(name, () => runs++)));
     assert.equal(runs, 1);
-  },
-
-  async 'a barrier blocks all waiting clients until it is lifted'({ coordinator, other, name }) {
-    const [one, two] = [coordinator.barrier(name), other.barrier(name)];
-    await one.hold();
-    await two.hold();
-    await assert.rejects(two.wait({ waitMs: 0 }), {
-      code: 'COORDINATION_TIMEOUT',
-      retryable: true,
-    });
-    await Promise.all([one.wait(), two.wait(), one.lift()]);
   },
 
   async 'a job and an assignment move to another replica'({ coordinator, other, name, until }) {
@@ -133,20 +124,5 @@ export const RECIPES: Cases = {
     assert.equal((await one.get(name))?.value, '-2');
     await one.put(name, '1.5');
     await assert.rejects(one.counter(name).add(), { code: 'COORDINATION_BAD_VALUE' });
-  },
-
-  async 'a queue returns its items in order, each to one client'({ coordinator, other, name }) {
-    const queues = [coordinator, other, other].map((party) => party.queue(name));
-    const [queue] = queues;
-    const items = Array.from({ length: 12 }, (_, item) => String(item));
-    for (const item of items) await queue!.add(item);
-    for (const item of items) assert.equal(await queue!.take(), item);
-    await assert.rejects(queue!.take({ waitMs: 0 }), {
-      code: 'COORDINATION_TIMEOUT',
-      retryable: true,
-    });
-    const taken = Promise.all(items.map((_, at) => queues[at % 3]!.take()));
-    await Promise.all(items.map((item, at) => queues[at % 2]!.add(item)));
-    assert.deepEqual((await taken).sort(), items.sort());
   },
 };

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import type { ClusterClient } from '../../src/client/cluster-client.js';
 import { prefixEnd } from '../../src/client/ranges.js';
 import type { CoordinatorOptions } from '../../src/coordination/context.js';
-import type { Coordinator } from '../../src/coordination/index.js';
+import type { Coordinator, Namespace } from '../../src/coordination/index.js';
 import { Condition } from '../../src/lib/condition.js';
 import type { until } from '../until.js';
 
@@ -15,7 +15,7 @@ export interface Scene {
   readonly coordinator: Coordinator;
   readonly other: Coordinator;
   /** `coordinator`, in the namespace `name/`. */
-  readonly own: Coordinator;
+  readonly own: Namespace;
   /** A client for the API of etcd. */
   readonly raw: ClusterClient;
   readonly until: typeof until;

@@ -1,8 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { json } from '../../src/client.js';
 import { settle } from '../manual-clock.js';
-import { codeOf, watched, world } from './support.js';
+import { codeOf, leadOnce, watched, world } from './support.js';
 
 /* How calls end if the cluster does not answer, and when the coordinator is closed. */
 
@@ -63,68 +62,6 @@ test('a write that is pending when the coordinator closes reports maybeApplied',
   assert.equal((read.error as { maybeApplied: boolean }).maybeApplied, false);
 });
 
-test('taking an item reports maybeApplied if the response was lost, and takes no second item', async () => {
-  const { cluster, join } = await world();
-  const { coordinator, channel } = join();
-  const queue = coordinator.queue('q');
-  await queue.add('one');
-  await queue.add('two');
-  channel.fate = (method) => (method === 'Txn' ? 'lost' : 'done');
-  await assert.rejects(queue.take(), { maybeApplied: true });
-  channel.fate = () => 'done';
-  assert.equal(await queue.take(), 'two');
-  assert.deepEqual(await cluster.keys(), []);
-});
-
-test('a signal does not lose an item that is being taken, and an unreadable item stays in the queue', async () => {
-  const { cluster, join } = await world();
-  const { coordinator, client } = join();
-  await coordinator.queue('q').add('not json');
-  await assert.rejects(coordinator.namespace('', { codec: json() }).queue('q').take(), {
-    code: 'COORDINATION_BAD_VALUE',
-  });
-  let answer = (): void => undefined;
-  const txn = client.txn.bind(client);
-  client.txn = async (request, call) => {
-    const done = await txn(request, call);
-    await new Promise<void>((resolve) => (answer = resolve));
-    assert.equal(call?.signal?.aborted, false);
-    return done;
-  };
-  const stop = new AbortController();
-  const taking = watched(coordinator.queue('q').take({ signal: stop.signal }));
-  await settle();
-  stop.abort(new Error('shutting down'));
-  answer();
-  await settle();
-  assert.deepEqual(await cluster.keys(), []);
-  assert.equal(taking.value, 'not json', String(taking.error));
-});
-
-test('waiting for an item or a barrier includes times without a leader, and ends after waitMs', async () => {
-  const { clock, join } = await world();
-  const { coordinator, channel } = join();
-  await coordinator.barrier('b').hold();
-  channel.fate = () => 'noLeader';
-  const taking = watched(coordinator.queue('q').take());
-  const passing = watched(coordinator.barrier('b').wait());
-  await clock.run(60_000);
-  assert.deepEqual([taking.error, passing.error], [undefined, undefined]);
-  channel.fate = () => 'done';
-  await clock.run(1_000);
-  await coordinator.queue('q').add('job');
-  await coordinator.barrier('b').lift();
-  await settle();
-  assert.equal(taking.value, 'job');
-  assert.equal(passing.isPending, false);
-  channel.requests.length = 0;
-  const inVain = watched(coordinator.queue('q').take({ waitMs: 1_000 }));
-  await clock.run(999);
-  assert.deepEqual([inVain.isPending, channel.requests], [true, ['Range']]);
-  await clock.run(2);
-  assert.equal(codeOf(inVain.error), 'COORDINATION_TIMEOUT');
-});
-
 test('an incomplete list throws when its coordinator is closed', async () => {
   const { cluster, join } = await world();
   const { coordinator } = join();
@@ -173,8 +110,7 @@ test('completed calls leave no timer, watch or key', async () => {
   const { coordinator, channel } = join();
   const { signal } = new AbortController();
   await coordinator.withLock('l', () => Promise.resolve(), { signal });
-  await coordinator.lead('e', () => Promise.resolve(), { signal });
-  await coordinator.barrier('b').wait({ signal });
+  await leadOnce(coordinator, 'e', () => Promise.resolve());
   for await (const event of coordinator.watch('w', { signal })) if (event.type === 'synced') break;
   await (await coordinator.mirror('m', { signal })).close();
   await (await coordinator.register('r', 'v', { ttlMs: 5_000, signal })).close();

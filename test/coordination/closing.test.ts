@@ -14,7 +14,7 @@ const aborted = (signal: AbortSignal) => new Promise<void>((resolve) => onAbort(
 
 const ways: Record<string, (coordinator: Coordinator, work: Work) => Promise<unknown>> = {
   withLock: (coordinator, work) => coordinator.withLock('job', work),
-  lead: (coordinator, work) => coordinator.lead('job', work),
+  lead: async (coordinator, work) => coordinator.lead('job', work),
   async lock(coordinator, work) {
     await using lock = await coordinator.lock('job');
     await work(lock);
@@ -24,8 +24,8 @@ const ways: Record<string, (coordinator: Coordinator, work: Work) => Promise<unk
 for (const [name, exclusively] of Object.entries(ways)) {
   test(`close() aborts the work of ${name}, and hands the lock over when the work has ended`, async () => {
     const { clock, cluster, join } = await world();
-    // Longer than the TTL, so the lease must be renewed meanwhile.
-    const { coordinator } = join({ closeGraceMs: 60_000 });
+    // The work takes longer than the TTL, so the lease must be renewed meanwhile.
+    const { coordinator } = join();
     const working = watched(
       exclusively(coordinator, async ({ signal }) => {
         await aborted(signal);
@@ -36,7 +36,7 @@ for (const [name, exclusively] of Object.entries(ways)) {
     await settle();
     const next = watched(join().coordinator.lock('job'));
     const closing = watched(coordinator.close());
-    await clock.run(19_999);
+    await clock.run(name === 'withLock' ? 24_999 : 19_999);
     assert.deepEqual([next.isPending, closing.isPending], [true, true]);
     await clock.run(2);
     assert.deepEqual([next.isPending, closing.isPending, working.isPending], [false, false, false]);
@@ -45,19 +45,46 @@ for (const [name, exclusively] of Object.entries(ways)) {
   });
 }
 
-test('close() releases a lock after the grace period, with a warning that names it', async () => {
+for (const recipe of ['withLock', 'once'] as const) {
+  test(`close() lets the work of ${recipe} finish before its signal fires`, async () => {
+    const { clock, join } = await world();
+    const { coordinator } = join();
+    const work: Work = ({ signal }) => clock.sleep(1_000).then(() => signal.throwIfAborted());
+    const working = watched<unknown>(coordinator[recipe]('job', work));
+    await settle();
+    const closing = watched(coordinator.close());
+    await clock.run(1_001);
+    assert.deepEqual([working.error, closing.isPending], [undefined, false]);
+  });
+}
+
+test('close() keeps an item until its work has ended', async () => {
+  const { clock, join } = await world();
+  const { coordinator } = join();
+  coordinator.assign('a', ['x'], () => clock.sleep(30_000));
+  await clock.run(1_000);
+  void coordinator.close();
+  const next = join().coordinator.assign('a', ['x'], () => 0);
+  await clock.run(28_000);
+  assert.deepEqual(next.owned, []);
+  await clock.run(2_000);
+  assert.deepEqual(next.owned, ['x']);
+});
+
+test('close() waits for a lock and names it in the log, until it is forced', async () => {
   const { clock, join, log } = await world();
   const { coordinator } = join();
   await coordinator.lock('job');
   const next = watched(join().coordinator.lock('job'));
   const closing = watched(coordinator.close());
-  await clock.run(4_999);
-  assert.equal(next.isPending, true);
+  await clock.run(60_000);
+  assert.deepEqual([next.isPending, closing.isPending], [true, true]);
   await assert.rejects(coordinator.lock('another'), { code: 'COORDINATION_CLOSED' });
-  await clock.run(2);
+  const lines = log.with('close() is waiting for work to end or locks to be released');
+  assert.deepEqual([lines.length, lines[0]?.['holds']], [6, ['job']]);
+  await coordinator.close({ force: true });
+  await settle();
   assert.deepEqual([next.isPending, closing.isPending], [false, false]);
-  const [line] = log.with('work is still running after closeGraceMs and will lose its locks');
-  assert.deepEqual([line?.['holds'], line?.['closeGraceMs']], [['job'], 5_000]);
   await assert.rejects(coordinator.get('k'), { code: 'COORDINATION_CLOSED' });
 });
 
@@ -80,29 +107,21 @@ const endings: Record<string, (signal: AbortSignal) => Promise<void>> = {
 };
 
 for (const [ending, work] of Object.entries(endings)) {
-  test(`lead() resolves on its signal and on close() if the work ${ending}`, async () => {
-    const { cluster, join } = await world();
-    const { coordinator } = join();
-    const stop = new AbortController();
-    const campaign = (name: string, signal?: AbortSignal) =>
-      [1, 2].map(() => coordinator.lead(name, (term) => work(term.signal), { signal }));
-    const [stopped, closed] = [campaign('a', stop.signal), campaign('b')];
+  test(`a candidate closes without an error if its work ${ending}`, async () => {
+    const { cluster, join, log } = await world();
+    const candidates = [1, 2].map(() => join().coordinator.lead('e', (term) => work(term.signal)));
     await settle();
-    stop.abort();
-    await Promise.all([...stopped, ...campaign('c', stop.signal)]);
-    await Promise.all([...closed, coordinator.close()]);
-    assert.deepEqual(await cluster.keys(), []);
+    await Promise.all(candidates.map((candidate) => candidate.close()));
+    assert.deepEqual([await cluster.keys(), log.lines], [[], []]);
   });
 }
 
 test('lead() reports an error with which its work fails to stop', async () => {
-  const { coordinator } = (await world()).join();
+  const { join, log } = await world();
+  const { coordinator } = join();
   const failure = new Error('the checkpoint was not written');
-  const leading = watched(
-    coordinator.lead('e', ({ signal }) => aborted(signal).then(() => Promise.reject(failure))),
-  );
+  coordinator.lead('e', ({ signal }) => aborted(signal).then(() => Promise.reject(failure)));
   await settle();
   await coordinator.close();
-  await settle();
-  assert.equal(leading.error, failure);
+  assert.equal(log.lines[0]?.err, failure);
 });

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { z } from 'zod';
-import { bytes, type Codec, type Coordinator, json, text } from '../../src/client.js';
+import { bytes, type Codec, json, type Namespace, text } from '../../src/client.js';
 import { settle } from '../manual-clock.js';
 import { world } from './support.js';
 
@@ -11,7 +11,7 @@ const Flag = z.object({ isOn: z.boolean(), percent: z.number().max(100).default(
 const BAD_VALUE = { code: 'COORDINATION_BAD_VALUE', maybeApplied: false };
 
 type Same<A, B> = [A, B] extends [B, A] ? (0 extends 1 & A ? false : true) : false;
-type ValueOf<C> = C extends Coordinator<infer T, never> ? T : never;
+type ValueOf<C> = C extends Namespace<infer T, never> ? T : never;
 
 /** Compiles only if the values of the coordinator have exactly this type. */
 function holds<Expected>() {
@@ -44,7 +44,7 @@ test('values are strings, unless a codec says otherwise', async () => {
   holds<Uint8Array>()(numbers.namespace('', { codec: bytes }));
   holds<unknown>()(numbers.namespace('', { codec: json() }));
   // @ts-expect-error: it would accept strings
-  const wider: Coordinator<number | string> = numbers;
+  const wider: Namespace<number | string> = numbers;
   void wider;
 });
 
@@ -59,7 +59,6 @@ test('a schema checks every value that is written', async () => {
     flags.update('a', () => tooMuch),
     flags.txn({ then: [{ put: 'a', value: tooMuch }] }),
     flags.register('a', tooMuch),
-    flags.queue('a').add(tooMuch),
     // @ts-expect-error: not a flag
     flags.put('a', { isOn: true, percent: '5' }),
     // @ts-expect-error: not a flag
@@ -98,11 +97,11 @@ test('a write can omit the fields that have defaults, and stores them', async ()
   const then = [{ put: 'b', value: { item: 'rice' } }];
   assert.equal((await orders.txn({ if: [{ key: 'a', value }], then })).succeeded, true);
   await (await orders.register('c', { item: 'salt' })).update({ item: 'oil' });
-  await orders.namespace('inner/').queue('q').add({ item: 'jam' });
+  await orders.namespace('inner/').put('q', { item: 'jam' });
   await orders.namespace('', { codec: Order }).put('d', { item: 'figs' });
   // @ts-expect-error: it has no default
   await assert.rejects(orders.put('e', { id: 1 }), BAD_VALUE);
-  const annotated: Coordinator<z.output<typeof Order>> = orders;
+  const annotated: Namespace<z.output<typeof Order>> = orders;
   void annotated;
 });
 

@@ -7,6 +7,7 @@ import { createCoordinator } from '../../src/coordination/coordinator.js';
 import type { Coordinator } from '../../src/coordination/index.js';
 import { Cluster, isInstalled } from '../cluster/harness.js';
 import { until } from '../until.js';
+import { leadOnce } from './support.js';
 
 /* etcdctl and coordinators wait in the same queue, for one lock and in one election. */
 
@@ -51,7 +52,7 @@ test('locks and elections are shared with etcdctl', { skip }, async (suite) => {
     const [key = ''] = await inLine('jobs');
     assert.equal(first.output().trim(), key);
     await assert.rejects(coordinator.lock('jobs', { waitMs: 0 }), {
-      code: 'COORDINATION_LOCK_TIMEOUT',
+      code: 'COORDINATION_TIMEOUT',
     });
     const ours = coordinator.lock('jobs');
     await until('we stand in line', async () => (await inLine('jobs')).length === 2);
@@ -80,7 +81,8 @@ test('locks and elections are shared with etcdctl', { skip }, async (suite) => {
     await until('we see their leader', () => seen.includes('theirs'));
     const listening = etcdctl('elect', 'office', '--listen');
     let isLeading = false;
-    const leading = coordinator.lead(
+    const leading = leadOnce(
+      coordinator,
       'office',
       async () => {
         isLeading = true;

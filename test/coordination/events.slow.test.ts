@@ -49,8 +49,8 @@ test('what the limit of leases does to each recipe', async (t) => {
   t.after(() => rmSync(dataDir, { recursive: true }));
   const log = new Log();
   const logger = { ...silentLogger, warn: log.warn.bind(log) };
-  // One for each recipe but the watch, and one for the record of `once`.
-  await using node = await startNode({ dataDir, server: { 'max-leases-per-user': 7 }, logger });
+  // One for each recipe but the watch.
+  await using node = await startNode({ dataDir, server: { 'max-leases-per-user': 6 }, logger });
   await node.ready();
   const root = node.client();
   for (const name of ['root', 'app']) {
@@ -71,7 +71,7 @@ test('what the limit of leases does to each recipe', async (t) => {
   replica.finish();
   await coordinator.put('data', '');
   await untilRow(replica, UNDISTURBED);
-  // The lock and the claim have ended, so there is room again.
+  // The lock, the claim and the ticks have ended, so there is room again.
   await until(
     'the late replica works',
     () => /runs/.test(late.row.job) && /runs/.test(late.row.assign),

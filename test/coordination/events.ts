@@ -1,6 +1,6 @@
 /* Tests the table "What each event does to each recipe" of docs/reference/coordination.md. */
 import { isDeepStrictEqual } from 'node:util';
-import { ClientError, type Coordinator, type Schedule } from '../../src/client.js';
+import { ClientError, type Namespace, type Schedule } from '../../src/client.js';
 import { onAnyAbort } from '../../src/lib/on-abort.js';
 import { codeOf } from './support.js';
 
@@ -35,7 +35,7 @@ export const UNDISTURBED: Row = {
 export function refused(reason: string): Row {
   return {
     withLock: `rejects ${reason}`,
-    lead: `rejects ${reason}`,
+    lead: `reports ${reason}`,
     once: `rejects ${reason}`,
     job: `reports ${reason}`,
     assign: `reports ${reason}`,
@@ -62,7 +62,7 @@ export class Replica {
   readonly #finished = new AbortController();
 
   constructor(
-    readonly coordinator: Coordinator,
+    readonly coordinator: Namespace,
     { ttlMs = 10_000, schedule = twoTicks(), fault }: ReplicaOptions = {},
   ) {
     const work = (recipe: Recipe) => this.#work(recipe, fault);
@@ -71,9 +71,13 @@ export class Replica {
       onError: (error: Error) => this.#record(recipe, `reports ${describe(error)}`),
     });
     this.#follow('withLock', coordinator.withLock('lock', work('withLock'), { ttlMs }));
-    this.#follow('lead', coordinator.lead('lead', work('lead'), { ttlMs }));
+    coordinator.lead('lead', work('lead'), reporting('lead'));
     this.#follow('once', coordinator.once('once', work('once'), { ttlMs }));
-    coordinator.job('job', schedule, work('job'), { ...reporting('job'), timeoutMs: 120_000 });
+    coordinator.job('job', schedule, work('job'), {
+      ...reporting('job'),
+      catchUp: 'all',
+      maxRunMs: 120_000,
+    });
     coordinator.assign('assign', ['item'], work('assign'), reporting('assign'));
     this.#follow('register', this.#register(ttlMs));
     this.#follow('watch', this.#watch());

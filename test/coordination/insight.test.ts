@@ -1,10 +1,16 @@
 import assert from 'node:assert/strict';
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { test, type TestContext } from 'node:test';
-import { type CallMessage, json, type LeaseMessage, type LockMessage } from '../../src/client.js';
+import {
+  type CallMessage,
+  json,
+  type LeaseMessage,
+  type LockMessage,
+  type WorkMessage,
+} from '../../src/client.js';
 import { testCluster } from '../../src/testing/index.js';
 import { settle } from '../manual-clock.js';
-import { codeOf, watched, world } from './support.js';
+import { codeOf, every, leadOnce, watched, world } from './support.js';
 
 /* What an application can find out: who holds a lock, what happens, and how old its data are. */
 
@@ -64,13 +70,37 @@ test('calls are traced on diagnostics_channel', async (t) => {
   );
 });
 
+test('the work of each recipe is traced on diagnostics_channel', async (t) => {
+  const ended = messagesOf<WorkMessage>(t, 'tracing:raftkv:work:asyncEnd');
+  const { clock, join } = await world();
+  const { coordinator } = join({ namespace: 'app/' });
+  await coordinator.withLock('l', () => 0);
+  await assert.rejects(coordinator.once('o', () => Promise.reject(new Error('down'))));
+  coordinator.lead('e', () => 0);
+  coordinator.assign('a', ['x'], () => 0);
+  coordinator.job('j', every(2_000), () => 0);
+  await clock.run(1_000);
+  assert.deepEqual(
+    ended.map(({ kind, name, item, attempt, error }) =>
+      [kind, name, item ?? attempt ?? (error as Error | undefined)].join(),
+    ),
+    [
+      'lock,app/l,',
+      'once,app/o,Error: down',
+      'election,app/e,',
+      'assignment,app/a,x',
+      'job,app/j,1',
+    ],
+  );
+});
+
 test('locks and losses of leases are published on diagnostics_channel', async (t) => {
   const acquired = messagesOf<LockMessage>(t, 'raftkv:lock:acquired');
   const ended = messagesOf<LockMessage>(t, 'raftkv:lock:ended');
   const lost = messagesOf<LeaseMessage>(t, 'raftkv:lease:lost');
   const { clock, cluster, join } = await world();
   const { coordinator } = join({ namespace: 'app/' });
-  void coordinator.lead('x', () => clock.sleep(100));
+  void leadOnce(coordinator, 'x', () => clock.sleep(100));
   await settle();
   const waiting = coordinator.lock('x');
   await clock.run(100);
@@ -81,8 +111,8 @@ test('locks and losses of leases are published on diagnostics_channel', async (t
   await settle();
   await lock.release();
   const summary = ({ kind, name, durationMs }: LockMessage) => `${kind} ${name} ${durationMs}`;
-  assert.deepEqual(acquired.map(summary), ['term app/x 0', 'lock app/x 100', 'claim app/y 0']);
-  assert.deepEqual(ended.map(summary), ['term app/x 100', 'claim app/y 0', 'lock app/x 150']);
+  assert.deepEqual(acquired.map(summary), ['election app/x 0', 'lock app/x 100', 'once app/y 0']);
+  assert.deepEqual(ended.map(summary), ['election app/x 100', 'once app/y 0', 'lock app/x 150']);
   assert.deepEqual(lost, [{ lease: lock.lease.id, error: lock.signal.reason as unknown }]);
 });
 

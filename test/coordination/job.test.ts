@@ -1,49 +1,19 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { JobOptions, JobRun, Schedule } from '../../src/client.js';
+import type { JobOptions, JobRun } from '../../src/client.js';
 import { settle } from '../manual-clock.js';
-import { codeOf, every, type JoinOptions, never, watched, world } from './support.js';
+import {
+  fail,
+  HOUR_MS,
+  minute,
+  MINUTE_MS,
+  minutes,
+  replicas as defaultReplicas,
+} from './job-replicas.js';
+import { every, never, watched, world } from './support.js';
 
-const MINUTE_MS = 60_000;
-const HOUR_MS = 60 * MINUTE_MS;
-const minute = (count: number) => new Date(count * MINUTE_MS);
-const minutes = (from: number, to: number) =>
-  Array.from({ length: to - from + 1 }, (_, index) => from + index);
-const fail = () => Promise.reject(new Error('down'));
-
-/** Replicas of a job that ticks each minute. The clock begins at one second. */
-async function replicas(options: JobOptions = {}) {
-  const here = await world();
-  /** The minute of each attempt that has begun, and of each that has returned. */
-  const [begun, done]: [number[], number[]] = [[], []];
-  const errors: string[] = [];
-  const start = (
-    work: (run: JobRun) => unknown = () => undefined,
-    { schedule = every(MINUTE_MS), ...process }: JoinOptions & { schedule?: Schedule } = {},
-  ) => {
-    const joined = here.join(process);
-    const counted = async (run: JobRun): Promise<void> => {
-      begun.push(run.tick.getTime() / MINUTE_MS);
-      await work(run);
-      done.push(run.tick.getTime() / MINUTE_MS);
-    };
-    const onError = (error: Error) => errors.push(codeOf(error));
-    const job = joined.coordinator.job('j', schedule, counted, { onError, ...options });
-    return { ...joined, job };
-  };
-  const takes = (ms: number) => async (run: JobRun) => {
-    await here.clock.sleep(ms, run.signal);
-    run.signal.throwIfAborted();
-  };
-  /** Begins the job, and lets `ms` pass without a replica. */
-  const outage = async (ms: number): Promise<void> => {
-    const { coordinator } = start();
-    await here.clock.run(5_000);
-    await coordinator.close();
-    here.clock.tick(ms);
-  };
-  return { ...here, begun, done, errors, start, takes, outage };
-}
+/** These tests run all ticks, so that they notice a lost one. See also job-defaults.test.ts. */
+const replicas = (options?: JobOptions) => defaultReplicas({ catchUp: 'all', ...options });
 
 test('a new job runs the ticks that pass before the cluster answers it', async () => {
   for (const delayMs of [100, 11 * MINUTE_MS]) {
@@ -67,30 +37,17 @@ test('a job whose keys are deleted does not restart from its first tick', async 
   assert.deepEqual(done, minutes(1, 4));
 });
 
-test('deploys hand a tick over at once, and use none of its attempts', async () => {
-  const { clock, begun, done, errors, start, takes } = await replicas({ maxAttempts: 1 });
+test('deploys hand a tick over without a backoff', async () => {
+  const { clock, begun, done, errors, start, takes } = await replicas();
   let replica = start(takes(20_000));
   await clock.run(MINUTE_MS);
   for (let deploy = 0; deploy < 3; deploy++) {
     const next = start(takes(20_000));
-    await clock.run(5_000);
-    await replica.coordinator.close();
+    await Promise.all([replica.coordinator.close(), clock.run(5_000)]);
     replica = next;
   }
   await clock.run(20_001);
   assert.deepEqual([begun, done, errors], [[1, 1, 1, 1], [1], []]);
-});
-
-test('a deploy uses no attempt of work that outlasts closeGraceMs', async () => {
-  const { clock, log, done, start } = await replicas({ maxAttempts: 1 });
-  const { coordinator } = start(never);
-  await clock.run(MINUTE_MS);
-  void coordinator.close();
-  start();
-  await clock.run(6_000);
-  assert.deepEqual(done, [1]);
-  const holds = log.lines.map((line) => line['holds']);
-  assert.deepEqual(holds, [['j', `j/${minute(1).toISOString()}`]]);
 });
 
 test('a tick that crashes its process is given up, reported once, and can be retried', async () => {
@@ -120,32 +77,30 @@ test('a tick that crashes its process is given up, reported once, and can be ret
     [1, 2, 3, 4].map((attempt) => [minute(1), attempt]),
   );
   const error = 'the process that ran the tick ended or lost its lease';
-  const failed = [{ tick: minute(1), attempts: 5, isRunning: false, error }];
-  assert.deepEqual(await latest.status(), { pending: [], failed });
+  const failed = [{ tick: minute(1), attempts: 5, error }];
+  const status = await latest.status();
+  assert.deepEqual([status.pending, status.failed, status.lastFailure?.attempts], [[], failed, 5]);
 
   isFixed = true;
   await assert.rejects(latest.retry(minute(11)), /has not reached tick/);
   await latest.retry(minute(1));
   await clock.run(1_000);
-  assert.deepEqual([done.at(-1), await latest.status()], [1, { pending: [], failed: [] }]);
+  assert.deepEqual([done.at(-1), (await latest.status()).failed], [1, []]);
 });
 
 test('a run that hangs is reported, times out, and runs again', async () => {
-  const { clock, log, done, errors, start } = await replicas({ timeoutMs: 5 * MINUTE_MS });
+  const { clock, log, done, errors, start } = await replicas({ maxRunMs: 5 * MINUTE_MS });
   let hanging: JobRun | undefined;
   const work = (run: JobRun) => (run.tick > minute(1) && (hanging ??= run) === run ? never() : 0);
   const { job, coordinator } = start(work);
   start(work);
   await clock.run(4.5 * MINUTE_MS);
-  const pending = (await job.status()).pending.map((one) => [one.tick, one.isRunning]);
-  assert.deepEqual(
-    pending,
-    [2, 3, 4].map((count) => [minute(count), count === 2]),
-  );
-  assert.deepEqual(log.with('a job is behind its schedule')[0]?.['waitsFor'], [minute(2)]);
+  const { running, nextTick } = await job.status();
+  assert.deepEqual([running[0]?.tick, nextTick], [minute(2), minute(3)]);
   assert.equal((await coordinator.holder(`j/${minute(2).toISOString()}`))?.token, hanging?.token);
   await clock.run(15.5 * MINUTE_MS);
   assert.deepEqual([done, errors], [minutes(1, 20), ['COORDINATION_TIMEOUT']]);
+  assert.deepEqual(log.with('a job is behind its schedule')[0]?.['dueSince'], minute(3));
   assert.throws(() => hanging?.throwIfLost(), { code: 'COORDINATION_TIMEOUT' });
 });
 
@@ -191,8 +146,8 @@ test('concurrency limits the ticks that run on all replicas together', async () 
   assert.deepEqual([begun.sort(), done.length], [minutes(1, 8), 4]);
 });
 
-test('with overlap: latest, only the newest of the waiting ticks runs', async () => {
-  const { clock, done, start, takes, outage } = await replicas({ overlap: 'latest' });
+test('with catchUp: latest, only the newest of the waiting ticks runs', async () => {
+  const { clock, done, start, takes, outage } = await replicas({ catchUp: 'latest' });
   await outage(1_000_000 * MINUTE_MS);
   start(takes(3.5 * MINUTE_MS));
   await clock.run(11 * MINUTE_MS);
@@ -209,18 +164,8 @@ test('catching up is logged, and skips ticks that are older than catchUpWindowMs
   assert.deepEqual([done, errors], [[8, 9, 10], ['COORDINATION_GAVE_UP']]);
   assert.deepEqual(
     log.lines.map(({ message }) => message),
-    ['a job is behind its schedule', 'skipped ticks that are older than catchUpWindowMs'],
+    ['skipped ticks that are older than catchUpWindowMs', 'a job is behind its schedule'],
   );
-});
-
-test('a new schedule does not run its past ticks', async () => {
-  const { clock, done, start } = await replicas();
-  const { job } = start(undefined, { schedule: every(HOUR_MS) });
-  await clock.run(25 * MINUTE_MS);
-  await job.close();
-  start(undefined, { schedule: every(15 * MINUTE_MS) });
-  await clock.run(6 * MINUTE_MS);
-  assert.deepEqual(done, [30]);
 });
 
 test('a schedule can count from the previous tick', async () => {
@@ -237,58 +182,7 @@ test('a schedule that does not advance is reported', async () => {
   assert.match(String(log.lines[0]?.err), /the schedule must return null or a Date after 1970/);
 });
 
-for (const skewMs of [24 * HOUR_MS, -24 * HOUR_MS]) {
-  test(`one clock that is off by ${skewMs} ms does not move the ticks`, async () => {
-    const { clock, done, start, outage } = await replicas();
-    await outage(0);
-    const all = [start(undefined, { skewMs })];
-    await clock.run(2_000);
-    all.push(start(), start());
-    await clock.run(3 * MINUTE_MS);
-    assert.deepEqual(done, [1, 2, 3]);
-    // All lose their leases, and the replica with the wrong clock is back first.
-    for (const { channel } of all) channel.fate = () => 'noLeader';
-    await clock.run(20_000);
-    for (const { channel } of all) {
-      channel.fate = () => 'done';
-      await clock.run(1_000);
-    }
-    await clock.run(MINUTE_MS);
-    assert.deepEqual(done, [1, 2, 3, 4]);
-  });
-}
-
-test('a job that a single replica has run ahead of time is reported, and starts over without its cursor', async () => {
-  const { clock, cluster, log, done, start } = await replicas();
-  const { job } = start(undefined, { skewMs: HOUR_MS });
-  await clock.run(5_000);
-  await job.close();
-  start();
-  start();
-  await clock.run(MINUTE_MS);
-  assert.notDeepEqual(log.with("a job's recorded progress is ahead of the local clock"), []);
-  await cluster.client.del('j/@raftkv/job/active/cursor');
-  await clock.run(MINUTE_MS);
-  assert.deepEqual(done, [1, 2]);
-});
-
-test('a wrong clock does not count twice after a restart of its replica', async () => {
-  const { clock, done, join } = await replicas();
-  const start = (host: string, skewMs: number) => {
-    const joined = join({ host, skewMs });
-    joined.coordinator.job('j', every(MINUTE_MS), ({ tick }) => done.push(+tick / MINUTE_MS));
-    return joined;
-  };
-  start('right', 0);
-  const wrong = start('wrong', HOUR_MS);
-  await clock.run(MINUTE_MS);
-  wrong.client.close();
-  start('wrong', HOUR_MS);
-  await clock.run(MINUTE_MS);
-  assert.deepEqual(done, [1, 2]);
-});
-
-test('a job at the limit of leases runs each tick once', async () => {
+test('a job at the limit of leases reports it, and runs its ticks later', async () => {
   const { clock, done, errors, start } = await replicas();
   const all = [start(), start(), start()];
   await clock.run(5_000);
@@ -296,7 +190,10 @@ test('a job at the limit of leases runs each tick once', async () => {
     channel.fate = (method) => (method === 'LeaseGrant' ? 'refused' : 'done');
   }
   await clock.run(5 * MINUTE_MS);
-  assert.deepEqual([done, errors], [minutes(1, 5), []]);
+  assert.deepEqual([done, errors[0]], [[], 'CLIENT_FAILED']);
+  for (const { channel } of all) channel.fate = () => 'done';
+  await clock.run(MINUTE_MS);
+  assert.deepEqual(done, minutes(1, 6));
 });
 
 test('a tick runs and is given up once, although responses are lost', async () => {
@@ -412,12 +309,12 @@ test('a tick that always shuts its process down is given up', async () => {
   const boot = (): void => {
     const { coordinator } = start(async (run) => {
       void coordinator.close().then(boot);
-      await takes(1_000)(run);
+      await takes(10_000)(run);
     });
   };
   boot();
   await clock.run(2 * MINUTE_MS - 2_000);
-  assert.deepEqual([begun.length, errors], [12, ['COORDINATION_GAVE_UP']]);
+  assert.deepEqual([begun.length, errors], [2, ['COORDINATION_GAVE_UP']]);
 });
 
 test('a host whose schedule throws does not stop the other one', async () => {
@@ -466,7 +363,7 @@ test('console receives the message first', async (t) => {
 });
 
 test('the end of abandoned work is logged', async () => {
-  const { clock, log, start } = await replicas({ timeoutMs: 1_000, maxAttempts: 2 });
+  const { clock, log, start } = await replicas({ maxRunMs: 1_000, maxAttempts: 2 });
   start(({ attempt }) => clock.sleep(15_000).then(() => attempt > 1 || fail()));
   await clock.run(2 * MINUTE_MS - 2_000);
   const messages = log.with('abandoned work has ended').map(({ err }) => err?.message);
@@ -486,7 +383,7 @@ test('an attempt that has failed or was handed over is not logged as a crash', a
   const { clock, log, begun, start, takes } = await replicas();
   const { job } = start((run) => (run.attempt === 1 ? fail() : takes(20_000)(run)));
   await clock.run(MINUTE_MS + 15_000);
-  await job.close();
+  void job.close();
   start();
   await clock.run(20_000);
   assert.deepEqual(begun, [1, 1, 1]);
@@ -506,7 +403,7 @@ test('retry() rejects a time that is neither on the schedule nor a failed tick',
   assert.deepEqual(begun, [1, 2, 2, 1]);
 });
 
-test('runs a tick that becomes due while a single host waits after a restore', async (t) => {
+test('runs the first tick after a restore, and lists 100 of those before', async (t) => {
   const { clock, cluster, log, done, start, outage } = await replicas();
   await outage(120 * MINUTE_MS - 7_000);
   await cluster.restore(t, 1_000_000_000);

@@ -74,7 +74,7 @@ test('waitMs 0 makes one attempt and leaves no key behind', async () => {
   const lock = await join().coordinator.lock('jobs');
   const other = join().coordinator;
   await assert.rejects(other.lock('jobs', { waitMs: 0 }), {
-    code: 'COORDINATION_LOCK_TIMEOUT',
+    code: 'COORDINATION_TIMEOUT',
     retryable: true,
   });
   assert.deepEqual(await cluster.keys(), keysOf(lock));
@@ -104,7 +104,7 @@ test('a wait ends after waitMs', async () => {
   await clock.run(999);
   assert.equal(waiting.isPending, true);
   await clock.run(2);
-  assert.equal(codeOf(waiting.error), 'COORDINATION_LOCK_TIMEOUT');
+  assert.equal(codeOf(waiting.error), 'COORDINATION_TIMEOUT');
   assert.equal((await queued(cluster)).length, 1);
 });
 
@@ -197,14 +197,14 @@ test('a wait ends when the application closes the client', async () => {
   await assert.rejects(coordinator.get('k'), { code: 'COORDINATION_CLOSED' });
 });
 
-test('close() without a grace period releases locks and rejects waiting calls', async () => {
+test('a forced close() releases locks and rejects waiting calls', async () => {
   const { cluster, join } = await world();
-  const { coordinator } = join({ closeGraceMs: 0 });
+  const { coordinator } = join();
   const lock = await coordinator.lock('jobs');
   const waiting = watched(coordinator.lock('jobs'));
   const other = watched(join().coordinator.lock('jobs'));
   await settle();
-  await coordinator.close();
+  await coordinator.close({ force: true });
   assert.equal(codeOf(waiting.error), 'COORDINATION_CLOSED');
   assert.equal(lock.signal.aborted, true);
   await settle();

@@ -15,12 +15,10 @@ test('waits for the work of a lost term before the next campaign', async () => {
   const { coordinator } = here.join();
   const terms: LeaderTerm[] = [];
   const endings: (() => void)[] = [];
-  const leading = watched(
-    coordinator.lead('e', async (term) => {
-      terms.push(term);
-      await new Promise<void>((resolve) => endings.push(resolve));
-    }),
-  );
+  coordinator.lead('e', async (term) => {
+    terms.push(term);
+    await new Promise<void>((resolve) => endings.push(resolve));
+  });
   await settle();
   await here.cluster.client.del((await here.cluster.keys())[0] ?? '');
   await here.clock.run(100);
@@ -33,41 +31,28 @@ test('waits for the work of a lost term before the next campaign', async () => {
   assert.ok((terms[1]?.token ?? 0) > (terms[0]?.token ?? 0));
   endings[1]?.();
   await settle();
-  assert.equal(leading.isPending, false);
-  assert.equal(leading.error, undefined);
+  assert.equal((await coordinator.holder('e'))?.token, terms[1]?.token, 'it keeps leading');
 });
 
-test('a cancelled leader resigns only after its work has ended', async () => {
-  const { cluster, join } = await world();
-  const stop = new AbortController();
-  let end: () => void = () => undefined;
-  const leading = watched(
-    join().coordinator.lead('e', () => new Promise<void>((resolve) => (end = resolve)), {
-      signal: stop.signal,
-    }),
-  );
-  await settle();
-  const next = watched(join().coordinator.lead('e', () => Promise.resolve()));
-  await settle();
-  stop.abort();
-  await settle();
-  assert.equal(next.isPending, true);
-  end();
-  await settle();
-  assert.deepEqual([leading.isPending, leading.error], [false, undefined]);
-  assert.equal(next.isPending, false);
-  assert.deepEqual(await cluster.keys(), []);
+test('a leader whose work throws reports it, resigns, and campaigns again', async () => {
+  const { clock, join } = await world();
+  const { coordinator } = join();
+  const errors: Error[] = [];
+  const work = () => errors.length > 0 || Promise.reject(new Error('down'));
+  coordinator.lead('e', work, { onError: (error) => errors.push(error) });
+  await clock.run(500);
+  assert.deepEqual([errors.length, await coordinator.holder('e')], [1, undefined]);
+  await clock.run(600);
+  assert.ok(await coordinator.holder('e'));
 });
 
 test('a paused leader detects the lost leadership at the first check', async () => {
   const { clock, join } = await world();
   let term: LeaderTerm | undefined;
-  void watched(
-    join().coordinator.lead('e', (its) => {
-      term = its;
-      return new Promise<void>(() => undefined);
-    }),
-  );
+  join().coordinator.lead('e', (its) => {
+    term = its;
+    return new Promise<void>(() => undefined);
+  });
   await settle();
   term?.throwIfLost();
   clock.jump(10_000);
@@ -83,11 +68,9 @@ test('a campaign continues while the cluster is unavailable', async () => {
   const { coordinator, channel } = join();
   channel.fate = () => 'noLeader';
   let isLeading = false;
-  void watched(
-    coordinator.lead('e', async () => {
-      isLeading = true;
-    }),
-  );
+  coordinator.lead('e', async () => {
+    isLeading = true;
+  });
   await clock.run(60_000);
   channel.fate = () => 'done';
   await clock.run(2_000);

@@ -16,22 +16,23 @@ test('other clients wait for work that takes longer than the TTL, at most for wa
   assert.deepEqual([patient.isPending, codeOf(hasty.error)], [true, 'COORDINATION_TIMEOUT']);
   await clock.run(1_001);
   assert.deepEqual([first.value, patient.value], [{ ran: true, value: 42 }, { ran: false }]);
-  assert.equal(cluster.leases.size, 1);
+  assert.equal(cluster.leases.size, 0);
 });
 
-test('the record expires after keepMs, by default after 48 hours', async () => {
+test('the record expires after keepMs, and by default never', async () => {
   const { clock, cluster, join } = await world();
   const { coordinator } = join();
   await coordinator.once('short', () => 0, { keepMs: HOUR_MS });
   await coordinator.once('long', () => 0);
+  await coordinator.once('upgraded', () => 0, { keepMs: HOUR_MS });
+  assert.deepEqual(await coordinator.once('upgraded', () => 0), { ran: false });
   await coordinator.close();
   const keysAfter = async (hours: number) => {
     await clock.run(hours * HOUR_MS);
     return cluster.keys();
   };
-  assert.deepEqual(await keysAfter(0.9), ['long', 'short']);
-  assert.deepEqual(await keysAfter(47), ['long']);
-  assert.deepEqual(await keysAfter(0.2), []);
+  assert.deepEqual(await keysAfter(0.9), ['long', 'short', 'upgraded']);
+  assert.deepEqual(await keysAfter(100), ['long', 'upgraded']);
   assert.equal(cluster.leases.size, 0);
 });
 
@@ -113,7 +114,7 @@ test('runs the work once although responses are lost', async () => {
     const { coordinator, channel } = join();
     let [requests, runs] = [0, 0];
     channel.fate = (request) => (request === method && ++requests === nth ? 'lost' : 'done');
-    const result = watched(coordinator.once('k', () => ++runs));
+    const result = watched(coordinator.once('k', () => ++runs, { keepMs: HOUR_MS }));
     await clock.run(1_000);
     assert.deepEqual([result.value, await cluster.valueOf('k')], [{ ran: true, value: 1 }, 'done']);
   }
@@ -184,7 +185,7 @@ test('close() revokes a lease that has no record because the work has failed', a
   const { cluster, join } = await world();
   const { coordinator } = join();
   await assert.rejects(
-    coordinator.once('k', () => assert.fail('down')),
+    coordinator.once('k', () => assert.fail('down'), { keepMs: HOUR_MS }),
     /down/,
   );
   await coordinator.close();

@@ -29,7 +29,7 @@ test('each recipe works with a permission for the prefix <name>/ alone', async (
   await app.withLock('n', async ({ token, lease }) => {
     // The label would be outside of the prefix.
     assert.deepEqual(await app.holder('n'), { token, lease: lease.id });
-    await assert.rejects(app.lock('n', { waitMs: 0 }), { code: 'COORDINATION_LOCK_TIMEOUT' });
+    await assert.rejects(app.lock('n', { waitMs: 0 }), { code: 'COORDINATION_TIMEOUT' });
   });
   await app.withLock('n/l', async () => assert.equal((await app.holder('n/l'))?.pid, process.pid));
   const done = new Set<string>();

@@ -48,7 +48,7 @@ const CLUSTER_EVENTS: Record<string, [(cluster: TestCluster, one: Replica) => Pr
       async (cluster) => void (await (await backUp(cluster))()),
       {
         ...AFTER_LOSS,
-        job: 'runs 1, LEASE_LOST, reports LEASE_LOST, reports GAVE_UP',
+        job: 'runs 1, reports GAVE_UP, LEASE_LOST, reports LEASE_LOST',
         watch: 'synced, resync, synced, put',
       },
     ],
@@ -162,7 +162,7 @@ test('what work that throws does to each recipe', async () => {
   assert.match(faulty.row.assign, /^runs, reports a bug/);
   const rejected = 'runs, rejects a bug';
   const { withLock, lead, once, job } = faulty.row;
-  assert.deepEqual([withLock, lead, once], [rejected, rejected, rejected]);
+  assert.deepEqual([withLock, lead, once], [rejected, 'runs, reports a bug', rejected]);
   assert.equal(job, 'runs 1, reports a bug');
 });
 

@@ -3,6 +3,7 @@ import { ClusterClient } from '../../src/client/cluster-client.js';
 import { PART_BYTES, restoreCluster } from '../../src/client/restore.js';
 import type { CoordinatorOptions } from '../../src/coordination/context.js';
 import { createCoordinator } from '../../src/coordination/coordinator.js';
+import type { LeaderTerm, LeadOptions, Namespace } from '../../src/coordination/index.js';
 import type { Logger } from '../../src/lib/logger.js';
 import { MaintenanceService } from '../../src/rpc/generated/etcdserverpb.js';
 import type { TestCluster } from '../../src/testing/index.js';
@@ -59,6 +60,21 @@ export async function backUp(cluster: TestCluster): Promise<() => Promise<unknow
   return () => cluster.run(restore());
 }
 
+/** Campaigns, runs `work` for one term, and resigns. Rejects with the first error. */
+export async function leadOnce(
+  coordinator: Namespace,
+  name: string,
+  work: (term: LeaderTerm) => unknown,
+  options?: LeadOptions,
+): Promise<void> {
+  let close = async () => {};
+  await new Promise((resolve, onError) => {
+    const lead = async (term: LeaderTerm) => resolve(await work(term));
+    const candidate = coordinator.lead(name, lead, { ...options, onError });
+    close = () => candidate.close();
+  }).finally(() => close());
+}
+
 /** Work that hangs. */
 export function never(): Promise<never> {
   return new Promise(() => undefined);
@@ -83,8 +99,14 @@ export async function world() {
     join: ({ host = 'fake', skewMs = 0, ...options }: JoinOptions = {}) => {
       const channel = new FaultyChannel(cluster.connect(), clock);
       const client = new ClusterClient([channel], { clock, random });
-      const process = { host, pid: ++pid, unixMs: () => clock.now() + skewMs };
+      const process = {
+        host,
+        pid: ++pid,
+        skewMs,
+        unixMs: (): number => clock.now() + process.skewMs,
+      };
       return {
+        process,
         channel,
         client,
         coordinator: createCoordinator({

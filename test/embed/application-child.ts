@@ -12,9 +12,7 @@ const logger = {
 };
 const options = JSON.parse(process.env['NODE_UNDER_TEST'] ?? '') as NodeOptions;
 const starting = startNode({ ...options, logger });
-const opening = starting.then((node) =>
-  node.coordinator({ defaultTimeoutMs: 60_000, closeGraceMs: 0 }),
-);
+const opening = starting.then((node) => node.coordinator({ defaultTimeoutMs: 60_000 }));
 // The command `ready` reports the error.
 opening.catch(() => undefined);
 const locks = new Map<string, Lock>();
@@ -64,7 +62,7 @@ const commands = {
       throw new Error('the test has asked for an uncaught exception');
     });
   },
-  close: async () => (await starting).close(),
+  close: async () => (await starting).close({ force: true }),
 };
 
 export type Commands = typeof commands;

@@ -151,8 +151,8 @@ test('a replica without dataDir repairs a lost majority twice', async () => {
   const starting = startOthers();
   const environment = { TMPDIR: useNewTmpdir() };
   const node = await startNode({ ...own, logger: silentLogger });
-  atEnd(() => node.close());
-  const coordinator = node.coordinator({ defaultTimeoutMs: 60_000, closeGraceMs: 0 });
+  atEnd(() => node.close({ force: true }));
+  const coordinator = node.coordinator({ defaultTimeoutMs: 60_000 });
   const loseMajority = async (applications: readonly Application[]): Promise<void> => {
     await until('three members vote', () => {
       return node.status().members.filter(({ isLearner }) => !isLearner).length === 3;

@@ -218,7 +218,7 @@ test('the methods of a node reject unknown options', async () => {
 test('close() keeps the member running until the work under a lock has ended', async () => {
   const node = await start();
   await node.ready();
-  const coordinator = node.coordinator({ closeGraceMs: 600_000, defaultTimeoutMs: 600_000 });
+  const coordinator = node.coordinator({ closeGraceMs: 0, defaultTimeoutMs: 600_000 });
   const client = node.client({ commandTimeoutMs: 600_000 });
   const work = async (lock: Lock) => {
     void node.close();

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { setImmediate } from 'node:timers/promises';
 import { ElectionService, keyOf } from '../../src/etcd.js';
-import { codeOf } from '../coordination/support.js';
+import { codeOf, leadOnce } from '../coordination/support.js';
 import type { Cases } from './repeat.js';
 
 const nothing = () => undefined;
@@ -100,21 +100,26 @@ export const RECIPES: Cases = {
     await (await coordinator.readWriteLock(name).read({ signal })).release();
     await (await coordinator.readWriteLock(name).write({ signal })).release();
   },
-  async barrier({ coordinator, name, signal }) {
-    const barrier = coordinator.barrier(name);
-    await barrier.hold({ signal });
-    await Promise.all([barrier.wait({ signal }), barrier.lift({ signal })]);
-  },
   leader: ({ coordinator, name, signal }) => first(coordinator.leader(name, { signal })),
 };
 
 export const WORK: Cases = {
   async once({ coordinator, name, signal }) {
-    assert.ok((await coordinator.once(name, nothing, { signal, keepMs: 5_000 })).ran);
+    assert.ok((await coordinator.once(name, nothing, { signal })).ran);
     await coordinator.delete(name);
   },
-  lead: ({ coordinator, name, signal }) =>
-    coordinator.lead(name, (term) => term.proclaim('a'), { signal }),
+  lead: ({ coordinator, name }) => leadOnce(coordinator, name, (term) => term.proclaim('a')),
+  async 'job, runNow, status and remove'({ coordinator, name, signal }) {
+    let onRun = nothing as () => void;
+    const job = coordinator.job(
+      name,
+      () => null,
+      () => onRun(),
+    );
+    await Promise.all([new Promise<void>((resolve) => (onRun = resolve)), job.runNow({ signal })]);
+    await job.status({ signal });
+    await job.remove({ signal });
+  },
   assign: ({ coordinator, name }) =>
     new Promise<void>((resolve) => {
       const assignment = coordinator.assign(name, ['item'], () => resolve(assignment.close()));

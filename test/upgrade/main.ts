@@ -2,6 +2,7 @@ import { symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { executable } from '../cli/raftkv.js';
 import { PROJECT, shell, workFolder } from '../clients/programs.js';
+import { upgradeJobs } from './jobs.js';
 import { upgradeStatic } from './rolling.js';
 import { upgradeSelfManaged } from './self-managed.js';
 
@@ -10,7 +11,7 @@ const USAGE = `npm run test:upgrade -- COMMIT
 Builds COMMIT, such as the tag of the last release. Starts three members of that build, upgrades
 them one by one to the build in this folder while clients write, and rolls them back: without a
 peer secret, with one, with --join, and with --leave-on-stop. Fails if an acknowledged write is
-lost, or if the members differ. Needs git and tar.`;
+lost, or if the members differ. Then upgrades the library of a job. Needs git and tar.`;
 
 const [name, ...others] = process.argv.slice(2);
 if (name === undefined || name.startsWith('-') || others.length > 0) {
@@ -32,3 +33,4 @@ await shell(`SOURCE_COMMIT=${commit} npm run build`, { cwd });
 const builds = { earlier: join(cwd, 'bin', 'raftkv'), later: executable };
 upgradeStatic(builds);
 upgradeSelfManaged(builds);
+upgradeJobs(cwd);

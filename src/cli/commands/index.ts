@@ -6,6 +6,7 @@ import { certsCommands } from './certs.js';
 import { clusterCommands } from './cluster.js';
 import { configCommands } from './config.js';
 import { dev } from './dev.js';
+import { jobCommands } from './job.js';
 import { keyCommands } from './keys.js';
 import { leaseCommands } from './lease.js';
 import { elect, holder, lock } from './lock.js';
@@ -42,7 +43,7 @@ const version = defineCommand({
 export const commandsByTask: Readonly<Record<string, readonly Command[]>> = {
   'Run members': [server, dev, ...configCommands, version],
   'Read and write keys': [...keyCommands, txn, watch],
-  'Use leases, locks and elections': [...leaseCommands, lock, elect, holder],
+  'Use leases, locks, elections and jobs': [...leaseCommands, lock, elect, holder, ...jobCommands],
   'Operate a cluster': [status, repair, replaceMember, ...clusterCommands],
   'Back up and restore': snapshotCommands,
   'Manage users and roles': accessCommands,

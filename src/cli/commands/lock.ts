@@ -154,7 +154,7 @@ export const holder = defineCommand({
  * Replaces control characters, so that a lock holder cannot use its host name to send escape
  * sequences to the user's terminal.
  */
-function printable(text: string): string {
+export function printable(text: string): string {
   return text.replace(/\p{Cc}/gu, '?');
 }
 
@@ -188,7 +188,7 @@ export const elect = defineCommand({
         }
         return;
       }
-      // `coordinator.lead` would campaign again after losing the leadership. This command must end
+      // `coordinator.lead` would campaign again after a failure. This command must end
       // instead, so it aborts `over`.
       const over = new AbortController();
       const lead = async ({ signal: lost }: { readonly signal: AbortSignal }) => {
@@ -196,8 +196,9 @@ export const elect = defineCommand({
         await anyAbort(interrupted, lost);
         over.abort(commandError('elect: session expired'));
       };
-      const signal = AbortSignal.any([interrupted, over.signal]);
-      await coordinator.lead(name, lead, { value: proposal, ttlMs: flags.ttl * 1000, signal });
+      const onError = (error: Error) => over.abort(error);
+      coordinator.lead(name, lead, { value: proposal, ttlMs: flags.ttl * 1000, onError });
+      await anyAbort(interrupted, over.signal);
       if (!interrupted.aborted) over.signal.throwIfAborted();
     };
     await withCoordinator(globals, takePart, interrupted);

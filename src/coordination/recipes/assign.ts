@@ -3,10 +3,11 @@ import { Condition } from '../../lib/condition.js';
 import { onAbort, onAnyAbort } from '../../lib/on-abort.js';
 import { is, rule, type Rules } from '../../lib/options.js';
 import { checkArgument, checkCall } from '../arguments.js';
+import type { CloseOptions } from '../closing.js';
 import { text } from '../codecs.js';
-import { type Context, type Operation, runUntil } from '../context.js';
+import { type Context, Operation, runUntil } from '../context.js';
 import { badArgument, CoordinationError, leaseLost } from '../errors.js';
-import { type Lease, revoke } from '../lease.js';
+import { Lease, revoke } from '../lease.js';
 import type { Entry } from '../types.js';
 import { ifCreatedAt, type Operations } from '../values.js';
 import { createLabel, isLabel } from './holder.js';
@@ -136,10 +137,10 @@ export class Assignment implements AsyncDisposable {
 
   /**
    * Aborts all work that this replica is running. Each item is released as soon as the work on that
-   * item has ended.
+   * item has ended. It waits for the work as {@link Coordinator.close} does.
    */
-  close(): Promise<void> {
-    return this.#runner.close();
+  close(options?: CloseOptions): Promise<void> {
+    return this.#runner.close(options);
   }
 
   /** Calls {@link Assignment.close}. */
@@ -181,7 +182,13 @@ class AssignRunner extends Participant {
     readonly work: (assigned: AssignedItem) => unknown,
     private readonly options: AssignOptions,
   ) {
-    super(context, localName, options.ttlMs);
+    super(context, 'assignment', localName);
+    this.repeat(async (operation) => {
+      const lease = await Lease.grant(operation, options.ttlMs, localName);
+      this.context.closing.waitFor({ name: this.name }, lease.signal);
+      this.owner = new ItemOwner(this, lease);
+      await this.owner.run();
+    });
   }
 
   onFailure(err: Error, item?: string): void {
@@ -190,15 +197,6 @@ class AssignRunner extends Participant {
       item === undefined ? 'an assignment cannot continue for now' : 'an item has failed';
     context.logger.warn({ assignment, item, err }, message);
     callBack(context, { assignment }, () => this.options.onError?.(err, item));
-  }
-
-  protected takePart(lease: Lease): Promise<void> {
-    this.owner = new ItemOwner(this, lease);
-    return this.owner.run();
-  }
-
-  protected untilEnded(): Promise<unknown> {
-    return Promise.all(this.working.values());
   }
 }
 
@@ -276,7 +274,20 @@ class ItemOwner {
       // of rebalancing, which cannot run while the cluster is unavailable.
       onAbort(closed, () => void this.#stopAndClose()),
     ];
-    await runner.runWhileLeased(lease, [watchEnded], (operation) => this.#balance(operation));
+    const operation = new Operation(
+      runner.context,
+      { timeoutMs: Infinity },
+      lease.signal,
+      watchEnded,
+    );
+    // If the cluster refuses a request, the lease and the work continue during the backoff.
+    await runner.repeatUntilDone(operation.signal, () =>
+      this.#balance(operation).catch((thrown: unknown) => {
+        lease.loseIfNotFound(thrown);
+        if (!operation.signal.aborted) throw thrown;
+      }),
+    );
+    operation.end();
     for (const removeListener of removeListeners) removeListener();
     const isRefused = !lease.signal.aborted;
     const closing = this.#stopAndClose();
@@ -480,7 +491,7 @@ class ItemOwner {
     // item or waiting for `earlier`.
     for (const end of [closed, lease.signal]) if (end.aborted) owned.abort(end.reason);
     const attempt = () =>
-      supervise(context, { assignment: name, item }, owned, () => work(assigned));
+      supervise(context, { kind: 'assignment', name, token, item }, owned, () => work(assigned));
     await runner.repeatUntilDone(stop, attempt, (error) => {
       if (error !== lost.reason) runner.onFailure(error, item);
     });
@@ -497,7 +508,7 @@ async function writeAll(operation: Operation, writes: Operations): Promise<numbe
   let revision = 0;
   for (let first = 0; first < writes.length; first += WRITES_PER_TXN) {
     const success = writes.slice(first, first + WRITES_PER_TXN);
-    revision = (await operation.repeatableTxn({ success })).header.revision;
+    revision = (await operation.urgentTxn({ success })).header.revision;
   }
   return revision;
 }

@@ -1,7 +1,9 @@
 import { opPut } from '../../client/messages.js';
 import { asError } from '../../lib/errors.js';
+import { onAbort } from '../../lib/on-abort.js';
 import { is, type Rules } from '../../lib/options.js';
 import { checkCall } from '../arguments.js';
+import type { CloseOptions } from '../closing.js';
 import { type Context, iterate, run, untilClosed } from '../context.js';
 import { leaseLost } from '../errors.js';
 import type { Call, Cancellable } from '../types.js';
@@ -9,7 +11,7 @@ import { ifCreatedAt } from '../values.js';
 import { acquire, exclusiveLock, type Lock } from './lock.js';
 import { candidateKeys, readOldest } from './own-keys.js';
 import { newKeyFilter, untilEvent } from './watch.js';
-import { isAbort, supervise } from './work.js';
+import { callBack, isAbort, Participant, supervise } from './work.js';
 
 /** The options of {@link Coordinator.lead}. */
 export interface LeadOptions {
@@ -21,46 +23,79 @@ export interface LeadOptions {
    */
   readonly ttlMs?: number | undefined;
   /**
-   * When this signal fires, the client stops campaigning, or steps down if it is the leader. `lead`
-   * then resolves.
+   * Receives the same errors as the coordinator's logger: what the work throws, and the errors of
+   * requests that the cluster refuses. The candidate campaigns again after a backoff.
    */
-  readonly signal?: AbortSignal | undefined;
+  readonly onError?: ((error: Error) => void) | undefined;
 }
 
-const LEAD: Rules<LeadOptions> = { value: is.string, ttlMs: is.positive, signal: is.signal };
+const LEAD: Rules<LeadOptions> = { value: is.string, ttlMs: is.positive, onError: is.function };
 
-export async function lead(
-  context: Context,
-  name: string,
-  work: (term: LeaderTerm) => void | Promise<void>,
-  options: LeadOptions = {},
-): Promise<void> {
-  checkCall('lead', { name, work }, options, LEAD);
-  // Throw if the coordinator is already closed. Otherwise `lead` would resolve immediately, and an
-  // application that calls `lead` in a loop would starve the event loop.
-  context.signal.throwIfAborted();
-  const { value = '', signal } = options;
-  const isCancelled = (): boolean => context.signal.aborted || signal?.aborted === true;
-  const subject = { election: context.prefix + name };
-  const wanted = { ...exclusiveLock(name), kind: 'term', value, stop: signal } as const;
-  while (!isCancelled()) {
-    const lock = await acquire(context, wanted, options).catch((thrown: unknown) => {
-      if (!isCancelled()) throw thrown;
+/** This replica's participation in an election. It campaigns or leads until it is closed. */
+export class Candidate implements AsyncDisposable {
+  readonly #runner: CandidateRunner;
+
+  /** @internal */
+  constructor(
+    context: Context,
+    name: string,
+    work: (term: LeaderTerm) => unknown,
+    options: LeadOptions = {},
+  ) {
+    checkCall('lead', { name, work }, options, LEAD);
+    this.#runner = new CandidateRunner(context, name, work, options);
+  }
+
+  /**
+   * Stops campaigning. A leader aborts its work, waits for it as {@link Coordinator.close} does,
+   * and then resigns.
+   */
+  close(options?: CloseOptions): Promise<void> {
+    return this.#runner.close(options);
+  }
+
+  /** Calls {@link Candidate.close}. */
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+}
+
+class CandidateRunner extends Participant {
+  constructor(
+    context: Context,
+    name: string,
+    private readonly work: (term: LeaderTerm) => unknown,
+    private readonly options: LeadOptions,
+  ) {
+    super(context, 'election', name);
+    const { value = '', ttlMs } = options;
+    const wanted = { ...exclusiveLock(name), kind: 'election', value } as const;
+    this.repeat(async ({ signal }) => {
+      const lock = await acquire(this.context, wanted, { ttlMs, signal });
+      // Releasing the lock also ends the term.
+      await this.#lead(lock, value).finally(() => lock.release());
     });
-    if (!lock) return;
+  }
+
+  onFailure(err: Error): void {
+    const { context, name: election } = this;
+    context.logger.warn({ election, err }, "a campaign or a leader's work has failed");
+    callBack(context, { election }, () => this.options.onError?.(err));
+  }
+
+  /** Resolves when the term is over and its work has ended. Rejects if the work fails before. */
+  async #lead(lock: Lock, value: string): Promise<void> {
+    const { context, name, work } = this;
+    const { signal: stop, token } = lock;
+    const lost = lock.ownLease.signal;
     const term = new LeaderTerm(context, lock, value);
     try {
-      const signals = { stop: term.signal, lost: lock.ownLease.signal };
-      if (!term.signal.aborted) await supervise(context, subject, signals, () => work(term));
-      if (!lock.ownLease.signal.aborted) return;
+      stop.throwIfAborted();
+      await supervise(context, { kind: 'election', name, token }, { stop, lost }, () => work(term));
+      await new Promise<void>((resolve) => onAbort(stop, resolve));
     } catch (thrown) {
-      const isAborted = isAbort(thrown, term.signal);
-      if (!lock.ownLease.signal.aborted && !(isCancelled() && isAborted)) throw thrown;
-      const err = asError(thrown);
-      if (!isAborted) context.logger.warn({ ...subject, err }, "a former leader's work has failed");
-    } finally {
-      // Releasing the lock also ends the term.
-      await lock.release();
+      if (!stop.aborted) throw thrown;
+      if (!isAbort(thrown, stop)) this.onFailure(asError(thrown));
     }
   }
 }
@@ -90,9 +125,9 @@ export class LeaderTerm {
   }
 
   /**
-   * Fires when the work must stop. This happens when the leadership is lost, when the signal passed
-   * to `lead` fires, and when the coordinator is closed. If the lease cannot be renewed, this
-   * signal fires before the lease can expire on the server.
+   * Fires when the work must stop. This happens when the leadership is lost, and when the candidate
+   * or its coordinator is closed. If the lease cannot be renewed, this signal fires before the
+   * lease can expire on the server.
    */
   get signal(): AbortSignal {
     return this.#lock.signal;

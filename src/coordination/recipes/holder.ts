@@ -5,8 +5,8 @@ import { RaftkvError } from '../../lib/errors.js';
 import { formatPaddedId } from '../../lib/ids.js';
 import { toDate } from '../../lib/this-process.js';
 import { type Context, type Operation, run, type Task } from '../context.js';
-import { CoordinationError, hasCode } from '../errors.js';
-import type { Holder } from '../types.js';
+import { CoordinationError, hasWaitedTooLong } from '../errors.js';
+import type { Cancellable, Holder } from '../types.js';
 import type { Operations } from '../values.js';
 
 /*
@@ -102,10 +102,10 @@ function parseLabel(value: string): Pick<Holder, 'host' | 'pid' | 'since'> {
 export async function rethrowWithHolder(
   context: Context,
   error: unknown,
-  timeoutCode: 'COORDINATION_TIMEOUT' | 'COORDINATION_LOCK_TIMEOUT',
+  options: Cancellable | undefined,
   find: Task<Holder | undefined>,
 ): Promise<never> {
-  if (!hasCode(error, timeoutCode)) throw error;
+  if (!hasWaitedTooLong(error, options)) throw error;
   const holder = await run(context, { timeoutMs: LOOKUP_TIMEOUT_MS }, find).catch(
     (thrown: unknown) => {
       throw thrown instanceof RaftkvError ? error : thrown;

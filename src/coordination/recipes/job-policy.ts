@@ -1,24 +1,18 @@
-import { isDate } from 'node:util/types';
-import { asError } from '../../lib/errors.js';
-import { groupBy } from '../../lib/group-by.js';
 import { is, rule, type Rules } from '../../lib/options.js';
-import { toDate } from '../../lib/this-process.js';
-import { badArgument, CoordinationError } from '../errors.js';
+import { type Schedule, Ticks } from './job-schedule.js';
 import {
   type Cursor,
   formatTime,
+  type Gap,
   type JobState,
-  predatesRestore,
-  type Reading,
-  type Stored,
+  NO_RESULT,
+  type Position,
 } from './job-state.js';
 
 /* This file decides what a replica of a job does next. All times are milliseconds since 1970. */
 
 const DEFAULT_MAX_ATTEMPTS = 5;
 const DEFAULT_BACKOFF_MS = 10_000;
-const DEFAULT_RUN_TIMEOUT_MS = 60 * 60_000;
-const DEFAULT_CATCH_UP_WINDOW_MS = 48 * 60 * 60_000;
 /**
  * The smallest allowed value of `catchUpWindowMs`. With a shorter window, ticks could be skipped
  * while the cluster elects a leader.
@@ -30,41 +24,39 @@ const MIN_CATCH_UP_WINDOW_MS = 10_000;
  */
 const MAX_CONCURRENCY = 100;
 /**
- * The job's cursor (the time up to which ticks have been handled) and the replicas' clock readings
- * are written at least this often, even if no tick is due. A job runs every tick between its cursor
- * and the present. If the cursor were old and the application changed the schedule, the job would
- * run the new schedule's ticks from long ago.
+ * The cursor is written at least this often, even if no tick is due. Otherwise the writes of a busy
+ * cluster could add up to what `predatesRestore` takes for a restore.
  */
-const CHECKPOINT_MS = 10 * 60_000;
+const CHECKPOINT_MS = 6 * 60 * 60_000;
+/** A greater difference between the clocks of two replicas is reported. */
+export const MAX_SKEW_MS = 10_000;
+/** A warning is logged if a tick could not begin within this time. */
+const LATE_MS = 10_000;
+const MAX_GAPS = 8;
+/** The longest wait for a replica whose clock is ahead. See `stepInGap`. */
+const MAX_STALL_MS = 15 * 60_000;
 /**
  * The maximum number of failed ticks that a job keeps. After a restore, the job may give up on this
  * many ticks at once, and their records must fit into one transaction.
  */
 export const MAX_FAILED_TICKS = 100;
-export const NO_RESULT = 'the process that ran the tick ended or lost its lease';
 const RESTORED = 'the cluster was restored or repaired, so the tick may have run already';
-
-/**
- * Returns the first tick that is later than `after`, or null if there is none. All replicas must
- * have the same schedule, including its time zone.
- */
-export type Schedule = (after: Date) => Date | null;
 
 /** The options of {@link Coordinator.job}. All replicas should use the same options. */
 export interface JobOptions {
   /**
    * Decides what happens to ticks that become due while earlier ticks are still running, or while
-   * no replica is up. With `queue`, all of these ticks are run, the oldest first. With `latest`,
-   * only the newest is run. Default: `queue`.
+   * no replica is up. With `latest`, only the newest of these ticks runs. With `all`, all of them
+   * run, the oldest first. Default: `latest`.
    */
-  readonly overlap?: 'queue' | 'latest' | undefined;
+  readonly catchUp?: 'latest' | 'all' | undefined;
   /**
    * How many ticks can run at once, counted across all replicas. The maximum is 100. Default: 1.
    */
   readonly concurrency?: number | undefined;
   /**
-   * The job gives up on a tick after this number of attempts. An attempt also counts if its replica
-   * crashes. Default: 5.
+   * The job gives up on a tick after this number of attempts. Every attempt counts, even if a crash
+   * or a deploy interrupts it, so with 1 a tick runs at most once. Default: 5.
    */
   readonly maxAttempts?: number | undefined;
   /**
@@ -75,12 +67,13 @@ export interface JobOptions {
   readonly backoffMs?: number | undefined;
   /**
    * How long one attempt can run, in milliseconds. After that time, its signal fires with
-   * `COORDINATION_TIMEOUT`. Default: one hour.
+   * `COORDINATION_TIMEOUT`. Work that ignores the signal is abandoned, and can overlap with the
+   * next attempt. Default: no limit.
    */
-  readonly timeoutMs?: number | undefined;
+  readonly maxRunMs?: number | undefined;
   /**
    * A tick is skipped if it could not begin within this many milliseconds of its scheduled time.
-   * The minimum is 10,000. Default: 48 hours.
+   * The minimum is 10,000. Default: no limit.
    */
   readonly catchUpWindowMs?: number | undefined;
   /**
@@ -93,8 +86,10 @@ export interface JobOptions {
    * - the error of each attempt that fails on this replica;
    * - `COORDINATION_GAVE_UP` when the job gives up on ticks or skips them. Only one of the replicas
    *   receives this error;
-   * - errors of the schedule function, and errors of requests that the cluster refuses. In these
-   *   two cases, `tick` is undefined.
+   * - `COORDINATION_CONFLICT` if the replicas have different schedules or clocks;
+   * - errors of the schedule function, and errors of requests that the cluster refuses.
+   *
+   * `tick` is undefined if the error does not concern a particular tick.
    */
   readonly onError?: ((error: Error, tick: Date | undefined) => void) | undefined;
 }
@@ -103,14 +98,14 @@ const atLeast = (least: number) =>
   rule(`a number, at least ${least}`, (value) => typeof value === 'number' && value >= least);
 
 export const JOB: Rules<JobOptions> = {
-  overlap: is.oneOf('queue', 'latest'),
+  catchUp: is.oneOf('latest', 'all'),
   concurrency: rule(
     `a whole number from 1 to ${MAX_CONCURRENCY}`,
     (value) => is.integerFrom(1).accepts(value) && Number(value) <= MAX_CONCURRENCY,
   ),
   maxAttempts: is.integerFrom(1),
   backoffMs: is.positive,
-  timeoutMs: atLeast(1),
+  maxRunMs: atLeast(1),
   catchUpWindowMs: atLeast(MIN_CATCH_UP_WINDOW_MS),
   ttlMs: is.positive,
   onError: is.function,
@@ -120,19 +115,17 @@ export const JOB: Rules<JobOptions> = {
 export function toPolicy(schedule: Schedule, options: JobOptions) {
   return {
     ...options,
-    schedule,
-    overlap: options.overlap ?? 'queue',
+    ticks: new Ticks(schedule),
+    catchUp: options.catchUp ?? 'latest',
     concurrency: options.concurrency ?? 1,
     maxAttempts: options.maxAttempts ?? DEFAULT_MAX_ATTEMPTS,
     backoffMs: options.backoffMs ?? DEFAULT_BACKOFF_MS,
-    timeoutMs: options.timeoutMs ?? DEFAULT_RUN_TIMEOUT_MS,
-    catchUpWindowMs: options.catchUpWindowMs ?? DEFAULT_CATCH_UP_WINDOW_MS,
+    maxRunMs: options.maxRunMs ?? Infinity,
+    catchUpWindowMs: options.catchUpWindowMs ?? Infinity,
   };
 }
 
 export type Policy = Readonly<ReturnType<typeof toPolicy>>;
-
-type Position = Omit<Cursor, 'clusterId'>;
 
 /** The next action for a job, and the position of the job's cursor after that action. */
 export type Step = {
@@ -140,9 +133,10 @@ export type Step = {
   /** The tick that the step applies to. It is set only if the step applies to a single tick. */
   readonly tick?: number;
 } & (
-  | { readonly kind: 'checkpoint' }
+  | { readonly kind: 'checkpoint' | 'reschedule' }
   | { readonly kind: 'skip'; readonly first: number }
-  | { readonly kind: 'begin'; readonly tick: number }
+  /** If the job is behind its schedule, `lateSince` is the oldest tick that was due. */
+  | { readonly kind: 'begin'; readonly tick: number; readonly lateSince?: number | undefined }
   /**
    * Records `ticks` as failed, so that they are not attempted again. `what` is the phrase that
    * names these ticks in the error message. After a restore, the step's `tick` property is
@@ -156,108 +150,34 @@ export type Step = {
     }
 );
 
+/** There is nothing to do before `until`, unless a key of the job changes or an attempt ends. */
+export interface Wait {
+  readonly kind: 'wait';
+  readonly until: number;
+}
+
+/** What a replica knows besides the keys of the job. */
+interface LocalView {
+  readonly now: number;
+  /** When the replica last saw the time of the cursor change. */
+  readonly movedAt: number;
+  /** The ticks of its own attempts. An attempt can outlive its run key, if it loses its lease. */
+  readonly running: readonly number[];
+  /** Returns the end of a tick's backoff, given the mod revision of the tick's record. */
+  readonly retryAt: (recordRevision: number) => number;
+}
+
 export function describeRange(from: number, to: number): string {
   return `the ticks from ${formatTime(from)} to ${formatTime(to)}`;
 }
 
-/**
- * Returns the first tick after `time`, or Infinity if the schedule has ended.
- * @throws CoordinationError COORDINATION_BAD_ARGUMENT if the schedule is faulty
- */
-export function tickAfter(schedule: Schedule, time: number): number {
-  let tick: unknown;
-  try {
-    tick = schedule(toDate(time));
-  } catch (cause) {
-    const message = `the schedule threw an error: ${asError(cause).message}`;
-    throw new CoordinationError('COORDINATION_BAD_ARGUMENT', message, { cause });
-  }
-  if (tick === null) return Infinity;
-  if (isDate(tick) && tick.getTime() > time) return tick.getTime();
-  const result = isDate(tick) ? tick.toJSON() : `a value of type ${typeof tick}`;
-  throw badArgument(
-    `the schedule must return null or a Date after ${formatTime(time)}, not ${result}: ` +
-      'compute the tick from the argument that the function receives, not from the current time',
-  );
-}
-
-/** The first tick that has not begun. */
-export function nextTick(schedule: Schedule, { lastTick, time }: Position): number {
-  const tick = tickAfter(schedule, lastTick);
-  return tick > time ? tick : tickAfter(schedule, time);
-}
-
-/**
- * Returns the ticks that are due by the time `until` and have not begun. It returns at most `limit`
- * ticks, the oldest first.
- */
-export function dueTicks(schedule: Schedule, cursor: Position, until: number, limit: number) {
-  const ticks: number[] = [];
-  let tick = nextTick(schedule, cursor);
-  while (tick <= until && ticks.length < limit) {
-    ticks.push(tick);
-    tick = tickAfter(schedule, tick);
-  }
-  return ticks;
-}
-
-/**
- * Returns the last tick between `first` and `until`. It uses a binary search, because there can be
- * millions of ticks.
- */
-function latestTick(schedule: Schedule, first: number, until: number): number {
-  let [latest, end] = [first, until];
-  while (latest < end && tickAfter(schedule, latest) <= until) {
-    const middle = Math.floor((latest + end) / 2);
-    const tick = tickAfter(schedule, middle);
-    if (tick <= until) latest = tick;
-    else end = middle;
-  }
-  return latest;
-}
-
-/**
- * Groups the clock readings by host. A host can have several readings: for example, a restarted
- * replica has two until its old lease expires.
- */
-export function readingsByHost({ clocks }: JobState): Stored<Reading>[][] {
-  return [...groupBy(clocks.values(), ({ host }) => host).values()];
-}
-
-/**
- * Returns the latest time that the clocks of a majority of hosts have reached, according to their
- * published readings. A tick is due when this time reaches the tick's scheduled time. Returns
- * undefined if too few hosts have published a reading since the last restore.
- */
-export function agreedTime(state: JobState, now: number): number | undefined {
-  const timeSinceRestore = (reading: Stored<Reading>): number =>
-    predatesRestore(reading, state, now) ? -Infinity : reading.time;
-  const hosts = readingsByHost(state).map((all) => reachedByMost(all.map(timeSinceRestore)));
-  const time = reachedByMost(hosts);
-  return time === -Infinity ? undefined : time;
-}
-
-function reachedByMost(times: readonly number[]): number {
-  return times.toSorted((a, b) => b - a)[Math.floor(times.length / 2)] ?? -Infinity;
-}
-
-/**
- * Returns the time at which this replica must publish its next clock reading. A reading is due at
- * each tick, and at least every CHECKPOINT_MS.
- */
-export function clockDueAt(schedule: Schedule, state: JobState, self: string, now: number): number {
-  const own = state.clocks.get(self);
-  if (own === undefined || own.time > now || predatesRestore(own, state, now)) return now;
-  // A new job has no cursor yet. Its initial cursor is computed from the first clock readings, so
-  // do not replace these readings until the cursor exists.
-  if (state.cursor === undefined) return Infinity;
-  const waiting = nextTick(schedule, state.cursor);
-  const tick = waiting > own.time ? waiting : tickAfter(schedule, own.time);
-  // Call the schedule once more, only to validate it. This call throws if the schedule computes
-  // ticks from the current time instead of from its argument. Without this check, such a schedule
-  // would fail silently, because its ticks never become due.
-  if (tick < Infinity) tickAfter(schedule, tick);
-  return Math.min(tick, own.time + CHECKPOINT_MS);
+/** Moves the cursor forward without running ticks, and remembers the gap for `stepInGap`. */
+export function skipTo(cursor: Position, time: number): Position {
+  if (time <= cursor.time) return cursor;
+  const length = ({ from, to }: Gap) => to - from;
+  const longest = (cursor.gaps ?? []).toSorted((a, b) => length(b) - length(a));
+  const gaps = [...longest.slice(0, MAX_GAPS - 1), { from: cursor.time, to: time }];
+  return { ...cursor, time, gaps };
 }
 
 /**
@@ -265,13 +185,8 @@ export function clockDueAt(schedule: Schedule, state: JobState, self: string, no
  * after the backup was taken, but the cluster has no record of these runs. The step therefore gives
  * up on every tick that may have run.
  */
-export function restoreStep(
-  { schedule }: Policy,
-  state: JobState,
-  from: Position,
-  time: number,
-): Step {
-  const due = dueTicks(schedule, from, time, MAX_FAILED_TICKS);
+export function restoreStep(policy: Policy, state: JobState, from: Position, time: number): Step {
+  const due = policy.ticks.upcoming(from, MAX_FAILED_TICKS, time);
   const ticks = [...new Set([...state.ticks.keys(), ...due])].slice(0, MAX_FAILED_TICKS);
   const cursor = { time, lastTick: due.at(-1) ?? from.lastTick };
   let what = describeRange(ticks[0] ?? time, time);
@@ -281,43 +196,71 @@ export function restoreStep(
   return { kind: 'giveUp', ticks, what, error: RESTORED, cursor };
 }
 
-/**
- * Chooses the next step of a job.
- * @param time the time that the clocks of a majority of hosts have reached
- * @param isBackingOff returns whether a tick must still wait before it is retried. Its argument is
- *   the mod revision of the tick's record
- * @returns null if there is nothing to do
- */
+/** Chooses the next step of a job. */
 export function nextStep(
   policy: Policy,
-  { cursor, ticks, runs }: JobState,
-  time: number,
-  isBackingOff: (recordRevision: number) => boolean,
-): Step | null {
-  if (cursor === undefined) return { kind: 'checkpoint', cursor: { time, lastTick: time } };
-  const { schedule, concurrency } = policy;
-  const hasRoom = runs.size < concurrency;
+  { ticks, runs }: JobState,
+  cursor: Cursor,
+  local: LocalView,
+): Step | Wait {
+  const { concurrency } = policy;
+  const { now, running } = local;
+  const hasRoom = Math.max(runs.size, running.length) < concurrency;
+  let until = Infinity;
   // A tick keeps its concurrency slot between attempts, so that no later tick overtakes it.
-  for (const [tick, { attempts, error = NO_RESULT, modRevision }] of [...ticks].slice(
-    0,
-    concurrency,
-  )) {
-    if (runs.has(tick)) continue;
+  for (const [tick, record] of [...ticks].slice(0, concurrency)) {
+    if (runs.has(tick) || running.includes(tick)) continue;
+    const { attempts, error = NO_RESULT, modRevision } = record;
     if (attempts >= policy.maxAttempts) {
       const what = `tick ${formatTime(tick)} after attempt ${attempts}`;
       return { kind: 'giveUp', tick, ticks: [tick], what, error, cursor };
     }
-    if (hasRoom && !isBackingOff(modRevision)) return { kind: 'begin', tick, cursor };
+    const retryAt = hasRoom ? local.retryAt(modRevision) : Infinity;
+    if (retryAt <= now) return { kind: 'begin', tick, cursor };
+    until = Math.min(until, retryAt);
   }
+  if (!hasRoom || ticks.size >= concurrency) return { kind: 'wait', until };
+  const step = stepInGap(policy, cursor, local) ?? stepOnSchedule(policy, cursor, now);
+  if (step.kind === 'wait') return { kind: 'wait', until: Math.min(until, step.until) };
+  // `runNow` may have requested the same time.
+  return step.tick !== undefined && ticks.has(step.tick) ? { kind: 'wait', until } : step;
+}
 
-  const first = nextTick(schedule, cursor);
-  if (first > time) {
-    const isDue = time - cursor.time >= CHECKPOINT_MS;
-    return isDue ? { kind: 'checkpoint', cursor: { ...cursor, time } } : null;
+function stepOnSchedule(policy: Policy, cursor: Cursor, now: number): Step | Wait {
+  const { ticks, catchUp, catchUpWindowMs } = policy;
+  const first = ticks.next(cursor);
+  if (first > now) {
+    const checkpointAt = cursor.upcoming ? cursor.time + CHECKPOINT_MS : now;
+    if (now < checkpointAt) return { kind: 'wait', until: Math.min(first, checkpointAt) };
+    return { kind: 'checkpoint', cursor: { ...cursor, time: Math.max(cursor.time, now) } };
   }
-  if (!hasRoom || ticks.size >= concurrency) return null;
-  const tick = policy.overlap === 'latest' ? latestTick(schedule, first, time) : first;
-  const windowStart = time - policy.catchUpWindowMs;
-  if (tick <= windowStart) return { kind: 'skip', first, cursor: { ...cursor, time: windowStart } };
-  return { kind: 'begin', tick, cursor: { time: tick, lastTick: tick } };
+  const tick = catchUp === 'latest' ? ticks.latest(first, now) : first;
+  const windowStart = now - catchUpWindowMs;
+  if (tick <= windowStart) return { kind: 'skip', first, cursor: skipTo(cursor, windowStart) };
+  const { gaps } = tick > first ? skipTo(cursor, tick - 1) : cursor;
+  const lateSince = tick > first || now - first >= LATE_MS ? first : undefined;
+  return { kind: 'begin', tick, lateSince, cursor: { time: tick, lastTick: tick, gaps } };
+}
+
+/**
+ * A clock that is ahead moves the cursor into the future, and leaves a gap behind it. After that
+ * clock is corrected, the job continues inside the gap. No tick in a gap has run, so this repeats
+ * nothing, even if it is this replica's clock that is wrong.
+ *
+ * @returns undefined if the present is not in a gap, or the gap has no further ticks
+ */
+function stepInGap({ ticks }: Policy, cursor: Cursor, local: LocalView): Step | Wait | undefined {
+  const { now, movedAt } = local;
+  const gap = cursor.gaps?.find(({ from, to }) => from <= now && now <= to);
+  if (gap === undefined || cursor.time - movedAt < MAX_SKEW_MS) return undefined;
+  const first = ticks.after(Math.max(gap.from, movedAt));
+  if (first > gap.to) return undefined;
+  // While the other clock keeps moving the cursor, leave the job to it. Otherwise the job would run
+  // twice as often.
+  const stallMs = Math.min(ticks.next(cursor) - cursor.time + MAX_SKEW_MS, MAX_STALL_MS);
+  const until = Math.max(first, movedAt + stallMs);
+  if (now < until) return { kind: 'wait', until: Math.min(until, gap.to + 1) };
+  const tick = ticks.latest(first, now);
+  const gaps = cursor.gaps?.map((one) => (one === gap ? { ...gap, from: tick } : one));
+  return { kind: 'begin', tick, cursor: { ...cursor, gaps } };
 }

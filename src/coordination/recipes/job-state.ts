@@ -1,26 +1,27 @@
-import { opDelete, opPut } from '../../client/messages.js';
+import type { Client } from '../../client/client.js';
+import { compare, opDelete, opPut, opTxn } from '../../client/messages.js';
 import { prefixEnd } from '../../client/ranges.js';
-import type { KeyValue } from '../../client/types.js';
+import type { CallOptions, KeyValue } from '../../client/types.js';
 import { formatPaddedId } from '../../lib/ids.js';
 import { is, type Rule } from '../../lib/options.js';
 import { toDate } from '../../lib/this-process.js';
-import type { Operation } from '../context.js';
 import { decodeValue } from '../values.js';
 import { RESERVED, RUN_KEYS } from './own-keys.js';
 
 /*
  * The keys of a job, below `<name>/@raftkv/job/`:
  *
- *   active/cursor             all ticks up to this time have begun or were skipped
- *   active/clocks/<lease id>  a recent reading of a replica's clock, attached to its lease
- *   active/ticks/<tick>       the tick has begun and is not done. The value counts its attempts
- *   active/runs/<tick>        a replica is running the tick. The key is attached to that replica's
- *                             lease, and its value is a label (see holder.ts)
- *   failed/<tick>             the tick was given up
+ *   active/cursor        all ticks up to this time have begun or were skipped
+ *   active/ticks/<tick>  the tick has begun and is not done. The value counts its attempts
+ *   active/runs/<tick>   a replica is running the tick. The key is attached to the lease of the
+ *                        attempt, and its value is a label (see holder.ts)
+ *   active/last-success  the latest tick that is done
+ *   active/last-failure  the most recent attempt that has failed
+ *   failed/<tick>        the tick was given up
+ *   removed              exists for a moment before `remove()` deletes all keys
  *
  * A tick that is done has no key, and neither does a tick that has not begun. So the number of keys
- * does not depend on the frequency or the age of the job. Recording a success only deletes keys,
- * and therefore needs no free space in the cluster.
+ * does not depend on the frequency or the age of the job.
  *
  * Invariant: to begin a tick or give up on one, a replica must compare-and-swap the cursor in the
  * same transaction. These decisions are therefore serialized across replicas.
@@ -41,35 +42,57 @@ const CLOCK_TOLERANCE_MS = 2_000;
  */
 const RESTORE_BUMP = 1_000_000_000;
 
-/** A time in milliseconds since 1970, and the ID of the cluster that stored this time. */
-interface Stamp {
+export const NO_RESULT = 'the process that ran the tick ended or lost its lease';
+
+/** How far a job has come. All times are milliseconds since 1970. */
+export interface Position {
+  /** It never decreases. */
   readonly time: number;
-  readonly clusterId: string;
-}
-
-export interface Reading extends Stamp {
-  readonly host: string;
-}
-
-export interface Cursor extends Stamp {
   /** The last tick that has begun. Some schedules compute the next tick relative to this one. */
   readonly lastTick: number;
+  /** Periods before `time` whose ticks were skipped. */
+  readonly gaps?: readonly Gap[] | undefined;
+}
+
+/** The times after `from`, up to and including `to`. */
+export interface Gap {
+  readonly from: number;
+  readonly to: number;
+}
+
+/** Release 0.4.0 writes none of the optional fields. */
+export interface Cursor extends Position {
+  readonly clusterId: string;
+  /** The host that has written the cursor. */
+  readonly host?: string;
+  /** The next ticks on the schedule of that host. */
+  readonly upcoming?: readonly number[];
+}
+
+/** A tick of a job, and its latest attempt. */
+export interface TickStatus {
+  /** The scheduled time. */
+  readonly tick: Date;
+  /** The number of attempts that have begun. */
+  readonly attempts: number;
+  /** The machine or container of an attempt that is running or has reported its result. */
+  readonly host?: string | undefined;
+  /** The ID of that attempt's process. */
+  readonly pid?: number | undefined;
+  /** When that attempt began. */
+  readonly startedAt?: Date | undefined;
+  /** In `lastSuccess` and `lastFailure`: when the attempt ended, or its crash was recorded. */
+  readonly endedAt?: Date | undefined;
+  /** Why the attempt failed, or why the job gave up on the tick. */
+  readonly error?: string | undefined;
 }
 
 /** The stored state of a pending or failed tick. */
 interface TickRecord {
   readonly attempts: number;
-  /**
-   * The number of attempts that `close()` interrupted, handing the tick over to another replica.
-   * These attempts are not counted in `attempts`.
-   */
-  readonly handovers?: number | undefined;
-  /**
-   * Whether the last attempt ended with a handover. This flag distinguishes a handover from a
-   * crash, because the attempt reports no result in either case.
-   */
+  /** Whether `close()` has interrupted the last attempt. The next one then needs no backoff. */
   readonly isHandedOver?: boolean | undefined;
-  /** The lease of the replica that has written the record. */
+  /** An ID by which a replica recognizes a record that it has written. */
   readonly writer: string;
   /** Why the last attempt failed. Absent if that attempt has not reported a result. */
   readonly error?: string | undefined;
@@ -85,56 +108,62 @@ export interface JobState {
   readonly revision: number;
   readonly clusterId: string;
   readonly cursor: Stored<Cursor> | undefined;
-  /** The clock readings, by lease ID. */
-  readonly clocks: ReadonlyMap<string, Stored<Reading>>;
+  readonly lastSuccess: TickStatus | undefined;
+  readonly lastFailure: TickStatus | undefined;
   readonly ticks: ReadonlyMap<number, Stored<TickRecord>>;
   readonly runs: ReadonlyMap<number, KeyValue>;
 }
 
-const STAMP = { time: is.number, clusterId: is.string };
-const READING = { ...STAMP, host: is.string };
-const CURSOR = { ...STAMP, lastTick: is.number };
+/** The part of an `Operation` that is needed to read a job. */
+interface Reader {
+  readonly context: { readonly client: Client };
+  readonly request: CallOptions;
+}
+
+const CURSOR = { time: is.number, lastTick: is.number, clusterId: is.string };
+const RECORD = { attempts: is.integerFrom(0) };
+const OUTCOME = { ...RECORD, tick: is.object };
+const DATE_FIELDS = ['tick', 'startedAt', 'endedAt'];
 
 /** Returns the keys and the key prefixes of a job. */
 export function jobKeys(name: string) {
-  const active = `${name}${RESERVED}job/active/`;
+  const all = `${name}${RESERVED}job/`;
+  const active = `${all}active/`;
   return {
+    all,
     active,
     cursor: `${active}cursor`,
-    clocks: `${active}clocks/`,
     ticks: `${active}ticks/`,
     runs: name + RUN_KEYS,
-    failed: `${name}${RESERVED}job/failed/`,
+    lastSuccess: `${active}last-success`,
+    lastFailure: `${active}last-failure`,
+    failed: `${all}failed/`,
+    removed: `${all}removed`,
   } as const;
 }
 
 export type JobKeys = ReturnType<typeof jobKeys>;
 
-export async function readState(operation: Operation, keys: JobKeys): Promise<JobState> {
-  const { header, kvs } = await readPrefix(operation, keys.active);
-  const cursor = kvs.find((kv) => kv.key.toString() === keys.cursor);
-  const clocks = new Map<string, Stored<Reading>>();
-  for (const kv of kvs) {
-    // Ignore a clock reading unless its key ends in the ID of the key's lease. A restore changes
-    // lease IDs, so a mismatch means that the reading comes from a backup, not from a live replica.
-    const id = formatPaddedId(kv.lease);
-    if (kv.key.toString() === keys.clocks + id) clocks.set(id, parse(kv, READING));
-  }
+export async function readState(reader: Reader, keys: JobKeys): Promise<JobState> {
+  const { header, kvs } = await readPrefix(reader, keys.active);
+  const find = (key: string) => kvs.find((kv) => kv.key.toString() === key);
+  const [cursor, success, failure] = [keys.cursor, keys.lastSuccess, keys.lastFailure].map(find);
   return {
     revision: header.revision,
     clusterId: formatPaddedId(header.clusterId),
-    cursor: cursor && parse(cursor, CURSOR),
-    clocks,
+    cursor: cursor && parseStored(cursor, CURSOR),
+    lastSuccess: success && parse(success, OUTCOME),
+    lastFailure: failure && parse(failure, OUTCOME),
     ticks: byTick(keys.ticks, kvs, parseRecord),
     runs: byTick(keys.runs, kvs, (kv) => kv),
   };
 }
 
-export async function readFailed(operation: Operation, { failed }: JobKeys) {
-  return byTick(failed, (await readPrefix(operation, failed)).kvs, parseRecord);
+export async function readFailed(reader: Reader, { failed }: JobKeys) {
+  return byTick(failed, (await readPrefix(reader, failed)).kvs, parseRecord);
 }
 
-function readPrefix({ context, request }: Operation, prefix: string) {
+function readPrefix({ context, request }: Reader, prefix: string) {
   return context.client.get(prefix, { rangeEnd: prefixEnd(prefix) }, request);
 }
 
@@ -150,19 +179,40 @@ export function putRecord(prefix: string, tick: number, record: TickRecord) {
   return opPut(tickKey(prefix, tick), JSON.stringify(record));
 }
 
+/**
+ * Records a success, unless a later tick has succeeded. A stored tick in the future comes from a
+ * wrong clock, and is replaced. The values begin with the tick, so the cluster can compare them.
+ */
+export function putSuccess({ lastSuccess: key, cursor }: JobKeys, { tick, ...rest }: TickStatus) {
+  const isLater = [
+    compare(key, 'value', '>', JSON.stringify({ tick })),
+    compare(key, 'value', '<', JSON.stringify({ tick: rest.endedAt })),
+  ];
+  const put = opTxn({ compare: isLater, failure: [opPut(key, JSON.stringify({ tick, ...rest }))] });
+  return opTxn({ compare: [exists(cursor)], success: [put] });
+}
+
+export function putFailure({ lastFailure }: JobKeys, outcome: TickStatus) {
+  return opPut(lastFailure, JSON.stringify(outcome));
+}
+
+export function exists(key: string) {
+  return compare(key, 'createRevision', '>', 0);
+}
+
 export function deleteAll(prefix: string) {
   return opDelete(prefix, { rangeEnd: prefixEnd(prefix) });
 }
 
 /**
- * Whether the cluster was restored or repaired after the stamp was written. The etcd API does not
+ * Whether the cluster was restored or repaired after the cursor was written. The etcd API does not
  * report this directly. However, a restored or repaired cluster has either a different ID, or a
  * revision that has grown faster than writes could have raised it (see src/kv/timeline.ts).
  */
-export function predatesRestore(stamp: Stored<Stamp>, state: JobState, now: number): boolean {
-  const ageMs = Math.abs(now - stamp.time) + CLOCK_TOLERANCE_MS;
+export function predatesRestore(cursor: Stored<Cursor>, state: JobState, now: number): boolean {
+  const ageMs = Math.abs(now - cursor.time) + CLOCK_TOLERANCE_MS;
   const maxWrites = Math.min(ageMs * MAX_WRITES_PER_MS, RESTORE_BUMP);
-  return stamp.clusterId !== state.clusterId || state.revision - stamp.modRevision >= maxWrites;
+  return cursor.clusterId !== state.clusterId || state.revision - cursor.modRevision >= maxWrites;
 }
 
 /**
@@ -179,16 +229,23 @@ function byTick<T>(prefix: string, kvs: readonly KeyValue[], convert: (kv: KeyVa
   return found;
 }
 
-const parseRecord = (kv: KeyValue) => parse<TickRecord>(kv, { attempts: is.integerFrom(0) });
+const parseRecord = (kv: KeyValue) => parseStored<TickRecord>(kv, RECORD);
+
+function parseStored<T>(kv: KeyValue, required: Record<string, Rule>): Stored<T> {
+  const { createRevision, modRevision } = kv;
+  return { ...parse<T>(kv, required), createRevision, modRevision };
+}
+
+const reviveDates = (field: string, value: unknown) =>
+  DATE_FIELDS.includes(field) ? toDate(String(value)) : value;
 
 /** @throws CoordinationError COORDINATION_BAD_VALUE */
-function parse<T>(kv: KeyValue, required: Record<string, Rule>): Stored<T> {
+function parse<T>(kv: KeyValue, required: Record<string, Rule>): T {
   const decode = (): T => {
-    const value = Object(JSON.parse(kv.value.toString())) as Record<string, unknown>;
+    const value = Object(JSON.parse(kv.value.toString(), reviveDates)) as Record<string, unknown>;
     const isValid = Object.entries(required).every(([name, { accepts }]) => accepts(value[name]));
     if (!isValid) throw new Error('it was not written by a job: delete the key');
     return value as T;
   };
-  const { createRevision, modRevision } = kv;
-  return { ...decodeValue(kv, { decode }), createRevision, modRevision };
+  return decodeValue(kv, { decode });
 }

@@ -3,53 +3,41 @@ import { opDelete } from '../../client/messages.js';
 import { rule } from '../../lib/options.js';
 import { toDate } from '../../lib/this-process.js';
 import { checkArgument, checkCall } from '../arguments.js';
-import { type Context, run } from '../context.js';
-import { badArgument } from '../errors.js';
+import type { CloseOptions } from '../closing.js';
+import { type Context, type Operation, run, untilClosed } from '../context.js';
+import { badArgument, CoordinationError } from '../errors.js';
 import type { Call } from '../types.js';
 import { ifCreatedAt } from '../values.js';
+import type { JobRun } from './job-attempt.js';
+import { JOB, type JobOptions, toPolicy } from './job-policy.js';
+import { JobRunner } from './job-runner.js';
+import type { Schedule } from './job-schedule.js';
 import {
-  dueTicks,
-  JOB,
-  type JobOptions,
-  type Schedule,
-  tickAfter,
-  toPolicy,
-} from './job-policy.js';
-import { type JobRun, JobRunner } from './job-runner.js';
-import { formatTime, putRecord, readFailed, readState, tickKey } from './job-state.js';
+  deleteAll,
+  formatTime,
+  type JobState,
+  putRecord,
+  readFailed,
+  readState,
+  tickKey,
+} from './job-state.js';
+import { type JobStatus, readJobStatus } from './job-status.js';
 
 /*
  * The public interface of a job. job-state.ts defines its keys, job-policy.ts decides what happens
- * next, and job-runner.ts carries that out.
+ * next, job-runner.ts carries that out, and job-attempt.ts calls the application's work.
  */
 
-const MAX_LISTED_TICKS = 1_000;
+/** There is a limit because each replica reads all pending ticks after each change. */
+const MAX_PENDING_TICKS = 1_000;
 
 const TICK = rule('a valid Date', (value) => isDate(value) && !isNaN(value.getTime()));
-
-/** A tick that is not done. */
-export interface TickStatus {
-  /** The scheduled time. */
-  readonly tick: Date;
-  /** The number of attempts that have begun. */
-  readonly attempts: number;
-  /** Whether a replica is running the tick now. */
-  readonly isRunning: boolean;
-  /** Why the last attempt failed, or why the job gave up on the tick. */
-  readonly error?: string | undefined;
-}
-
-/** The result of {@link Job.status}. Both lists begin with the oldest tick. */
-export interface JobStatus {
-  /** The ticks that are running, waiting for a retry, or due. At most 1000 due ticks are listed. */
-  readonly pending: readonly TickStatus[];
-  /** The latest 100 ticks that were given up. */
-  readonly failed: readonly TickStatus[];
-}
 
 /** This replica's participation in a job. It runs ticks until it is closed. */
 export class Job implements AsyncDisposable {
   readonly #runner: JobRunner;
+  /** The context of the coordinator, so that the methods also work after the job is closed. */
+  readonly #context: Context;
 
   /** @internal */
   constructor(
@@ -61,26 +49,44 @@ export class Job implements AsyncDisposable {
   ) {
     checkCall('job', { name, schedule, work }, options, JOB);
     this.#runner = new JobRunner(context, name, work, toPolicy(schedule, options));
+    this.#context = untilClosed(context);
   }
 
-  /** Reads the pending and failed ticks of the whole job, not only those of this replica. */
+  /** Reads the status of the whole job, not only what this replica has done. */
   async status(call: Call = {}): Promise<JobStatus> {
     checkCall('status', {}, call);
-    const { context, keys, policy } = this.#runner;
-    return run(context, call, async (operation) => {
-      const { cursor, ticks, runs } = await readState(operation, keys);
-      const failed = await readFailed(operation, keys);
-      const now = context.process.unixMs();
-      const due = cursor ? dueTicks(policy.schedule, cursor, now, MAX_LISTED_TICKS) : [];
-      const describe = (tick: number, { attempts = 0, error }: Partial<TickStatus> = {}) => {
-        const status = { tick: toDate(tick), attempts, isRunning: runs.has(tick) };
-        return error === undefined ? status : { ...status, error };
-      };
-      return {
-        pending: [...ticks.keys(), ...due].map((tick) => describe(tick, ticks.get(tick))),
-        failed: [...failed].map(([tick, record]) => describe(tick, record)),
-      };
+    const { client, process } = this.#context;
+    const { localName, policy } = this.#runner;
+    const stored = await run(this.#context, call, ({ request }) =>
+      readJobStatus(client, localName, request),
+    );
+    if (stored) return stored;
+    // A new job has not written its keys yet.
+    const first = policy.ticks.after(process.unixMs());
+    return {
+      nextTick: first < Infinity ? toDate(first) : undefined,
+      lastSuccess: undefined,
+      lastFailure: undefined,
+      running: [],
+      pending: [],
+      failed: [],
+    };
+  }
+
+  /**
+   * Adds a tick at the current time, and returns that time. The tick runs on one of the replicas
+   * like any other, as soon as `concurrency` allows. The call does not wait for the tick to run.
+   *
+   * @throws {@link CoordinationError} `COORDINATION_CONFLICT` if 1,000 ticks are pending
+   */
+  async runNow(call: Call = {}): Promise<Date> {
+    checkCall('runNow', {}, call);
+    const now = toDate(this.#context.process.unixMs());
+    await run(this.#context, call, async (operation) => {
+      const state = await readState(operation, this.#runner.keys);
+      await this.#makePending(operation, state, now.getTime());
     });
+    return now;
   }
 
   /**
@@ -89,44 +95,68 @@ export class Job implements AsyncDisposable {
    * does not wait for the tick to run.
    *
    * @throws {@link CoordinationError} `COORDINATION_BAD_ARGUMENT` for a tick that the job has not
-   *   reached yet, and for a time that is neither on the schedule nor a failed tick
+   *   reached yet, and for a time that is neither on the schedule nor a failed tick;
+   *   `COORDINATION_CONFLICT` if 1,000 ticks are pending
    */
   async retry(tick: Date, call: Call = {}): Promise<void> {
     checkArgument('the tick of retry', tick, TICK);
     checkCall('retry', {}, call);
-    const { context, keys, name, policy } = this.#runner;
+    const { keys, name, policy } = this.#runner;
     const time = tick.getTime();
-    await run(context, call, async (operation) => {
-      const { cursor, ticks } = await readState(operation, keys);
-      if (cursor === undefined || time > cursor.time) {
+    await run(this.#context, call, async (operation) => {
+      const state = await readState(operation, keys);
+      const isKnown = state.ticks.has(time) || (await readFailed(operation, keys)).has(time);
+      if (!isKnown && time > (state.cursor?.time ?? -Infinity)) {
         throw badArgument(`job ${name} has not reached tick ${formatTime(time)} yet`);
       }
-      const isKnown = ticks.has(time) || (await readFailed(operation, keys)).has(time);
       // To check that `time` is on the schedule, ask the schedule function for the first tick after
       // `time - 1`. A function that simply adds an interval to its argument fails this check even
       // for its real ticks. So skip the check for a tick that is stored as pending or failed.
-      if (!isKnown && tickAfter(policy.schedule, time - 1) !== time) {
+      if (!isKnown && policy.ticks.after(time - 1) !== time) {
         throw badArgument(
           `${formatTime(time)} is not on the schedule of job ${name}: ` +
             'pass a time that the schedule returns, or a failed tick from status()',
         );
       }
-      const record = putRecord(keys.ticks, time, { attempts: 0, writer: '' });
-      const deletion = opDelete(tickKey(keys.failed, time));
-      await operation.txn(ifCreatedAt(tickKey(keys.ticks, time), 0, record, deletion));
+      await this.#makePending(operation, state, time);
     });
   }
 
   /**
-   * Aborts the work that this replica is running for the job, and waits for it to end. Other
-   * replicas take over the interrupted ticks.
+   * Closes the job and deletes its keys. The other replicas stop the job too, and abort its work.
+   * A later call of `job` with this name starts a new job.
    */
-  close(): Promise<void> {
-    return this.#runner.close();
+  async remove(call: Call = {}): Promise<void> {
+    checkCall('remove', {}, call);
+    const { keys } = this.#runner;
+    await this.close();
+    await run(this.#context, call, async (operation) => {
+      await this.#context.client.put(keys.removed, '', {}, operation.request);
+      await operation.txn({ success: [deleteAll(keys.all)] });
+    });
+  }
+
+  /**
+   * Stops the job on this replica, and waits for its running work as {@link Coordinator.close}
+   * does. The job continues on the other replicas.
+   */
+  close(options?: CloseOptions): Promise<void> {
+    return this.#runner.close(options);
   }
 
   /** Calls {@link Job.close}. */
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
+  }
+
+  async #makePending(operation: Operation, { ticks }: JobState, time: number): Promise<void> {
+    const { keys, name } = this.#runner;
+    if (ticks.size >= MAX_PENDING_TICKS) {
+      const message = `job ${name} has ${ticks.size} pending ticks: wait until some have run`;
+      throw new CoordinationError('COORDINATION_CONFLICT', message, { retryable: true });
+    }
+    const record = putRecord(keys.ticks, time, { attempts: 0, writer: '' });
+    const deletion = opDelete(tickKey(keys.failed, time));
+    await operation.txn(ifCreatedAt(tickKey(keys.ticks, time), 0, record, deletion));
   }
 }

@@ -2,11 +2,11 @@ import { hasReason } from '../../client/errors.js';
 import { opDelete } from '../../client/messages.js';
 import type { Bytes, KeyValue, Txn } from '../../client/types.js';
 import { lockAcquiredChannel, lockEndedChannel, type LockMessage } from '../../lib/diagnostics.js';
-import { onAbort, onAnyAbort } from '../../lib/on-abort.js';
+import { onAbort } from '../../lib/on-abort.js';
 import { is, type Rules } from '../../lib/options.js';
 import { CALL, checkCall } from '../arguments.js';
 import { type Context, type Operation, runUntil, untilClosed } from '../context.js';
-import { CoordinationError, hasCode, leaseLost } from '../errors.js';
+import { CoordinationError, hasCode, hasWaitedTooLong, leaseLost } from '../errors.js';
 import { Lease } from '../lease.js';
 import type { Call, Holder } from '../types.js';
 import { ifCreatedAt } from '../values.js';
@@ -56,7 +56,7 @@ export interface TryLockOptions extends Call {
  */
 export interface LockOptions extends TryLockOptions {
   /**
-   * How long to wait before failing with `COORDINATION_LOCK_TIMEOUT`, in milliseconds. With 0, the
+   * How long to wait before failing with `COORDINATION_TIMEOUT`, in milliseconds. With 0, the
    * call tries once. Default: no limit.
    */
   readonly waitMs?: number | undefined;
@@ -88,8 +88,8 @@ interface Wanted {
   readonly blockers: OwnKeys;
   /** The client owns the lock when fewer than `permits` older keys remain. */
   readonly permits: number;
-  /** If this signal fires after the lock has been acquired, `Lock.signal` fires too. */
-  readonly stop?: AbortSignal | undefined;
+  /** Whether the lock protects work that ends by itself, which `close()` gives time to finish. */
+  readonly isFinite?: boolean;
 }
 
 export function exclusiveLock(name: string): Wanted {
@@ -131,7 +131,7 @@ export class Lock implements AsyncDisposable {
    */
   constructor(
     context: Context,
-    { kind, name, stop }: Pick<Wanted, 'kind' | 'name' | 'stop'>,
+    { kind, name, isFinite }: Pick<Wanted, 'kind' | 'name' | 'isFinite'>,
     lease: Lease,
     position: Pick<QueuePosition, 'key' | 'createRevision' | 'revision'>,
     askedAt: number,
@@ -146,15 +146,14 @@ export class Lock implements AsyncDisposable {
     const acquiredAt = clock.now();
     const held = { kind, name: context.prefix + name, token: this.token, lease: lease.id };
     lockAcquiredChannel.publish({ ...held, durationMs: acquiredAt - askedAt });
-    const removeListeners = onAnyAbort([closing.begun, stop], ({ reason }) =>
-      this.#stop.abort(reason),
-    );
+    const { interrupted } = closing;
+    const removeListener = onAbort(interrupted, () => this.#stop.abort(interrupted.reason));
     onAbort(lease.signal, () => {
-      removeListeners();
+      removeListener();
       lockEndedChannel.publish({ ...held, durationMs: clock.now() - acquiredAt });
       this.#stop.abort(lease.signal.reason);
     });
-    closing.waitFor(name, lease.signal);
+    closing.waitFor({ name: held.name, isFinite }, lease.signal);
     this.#watchKey(context, position.revision).catch((thrown: unknown) => {
       // The lock counts as lost if its key cannot be watched, unless the coordinator is closed. A
       // closed coordinator ends the watch on purpose and revokes the lease itself.
@@ -183,8 +182,8 @@ export class Lock implements AsyncDisposable {
   }
 
   /**
-   * See {@link Lease.throwIfLost}. When the coordinator begins to close, `signal` fires, but this
-   * method does not throw yet, because the lock is still held during the grace period.
+   * See {@link Lease.throwIfLost}. While the coordinator is closing, `signal` fires, but this
+   * method does not throw, because the lock is held until it is released.
    */
   throwIfLost(): void {
     this.ownLease.throwIfLost();
@@ -231,7 +230,7 @@ export async function lock(
 ): Promise<Lock> {
   checkCall(method, { name: wanted.name }, options, LOCK);
   return acquire(context, wanted, options).catch((thrown: unknown) =>
-    rethrowWithHolder(context, thrown, 'COORDINATION_LOCK_TIMEOUT', (operation) =>
+    rethrowWithHolder(context, thrown, options, (operation) =>
       lockHolder(operation, wanted.blockers),
     ),
   );
@@ -246,7 +245,7 @@ export async function tryLock(
   try {
     return await acquire(context, exclusiveLock(name), { ...options, waitMs: 0 });
   } catch (thrown) {
-    if (hasCode(thrown, 'COORDINATION_LOCK_TIMEOUT')) return null;
+    if (hasWaitedTooLong(thrown, options)) return null;
     throw thrown;
   }
 }
@@ -258,11 +257,11 @@ export async function withLock<R>(
   options?: LockOptions,
 ): Promise<R> {
   checkCall('withLock', { work });
-  const held = await lock(context, 'withLock', exclusiveLock(name), options);
+  const held = await lock(context, 'withLock', { ...exclusiveLock(name), isFinite: true }, options);
   try {
     const result = await supervise(
       context,
-      { lock: context.prefix + name },
+      { kind: 'lock', name: context.prefix + name, token: held.token },
       { stop: held.signal },
       () => work(held),
     );
@@ -369,12 +368,12 @@ export async function acquire(
   options: LockOptions = {},
 ): Promise<Lock> {
   const { name } = wanted;
-  const wait = new Wait(context, options, `${name} was not free`, 'COORDINATION_LOCK_TIMEOUT');
+  const wait = new Wait(context, options, `${name} was not free`);
   for (;;) {
     let queued: Queued | undefined;
     try {
       queued = await wait.request((operation) =>
-        operation.inTurn(() => joinQueue(operation, wanted, options.ttlMs)),
+        operation.inTurn(context.acquisitions, () => joinQueue(operation, wanted, options.ttlMs)),
       );
       const { lease, release } = queued;
       const position = await waitInQueue(context, wait, wanted, queued);
@@ -385,7 +384,7 @@ export async function acquire(
       const leaving = queued?.release();
       // After a timeout, wait until the key is deleted. Otherwise the caller's next attempt could
       // queue behind that key.
-      if (hasCode(thrown, 'COORDINATION_LOCK_TIMEOUT')) await leaving;
+      if (hasWaitedTooLong(thrown, options)) await leaving;
       // Start again only if this lock's own lease was lost. Checking the error code is not enough,
       // because the caller's signal can fire with COORDINATION_LEASE_LOST for another lease.
       const isCancelled = options.signal?.aborted === true || context.signal.aborted;
@@ -423,7 +422,8 @@ async function joinQueue(operation: Operation, wanted: Wanted, ttlMs?: number): 
       const { key, createRevision } = position;
       const deleteLabel = label.length > 0 ? [opDelete(labelKey(queue, leaseId))] : [];
       const deletion = ifCreatedAt(key, createRevision, opDelete(key), ...deleteLabel);
-      const release = () => lease.release((call) => context.client.txn(deletion, call));
+      const release = () =>
+        lease.release(async (call) => (await context.client.txn(deletion, call)).succeeded);
       return { lease, position, release };
     });
   } catch (thrown) {

@@ -9,7 +9,7 @@ import { type Context, type Operation, type RecordLease, run, untilClosed } from
 import { CoordinationError } from '../errors.js';
 import { Lease, revoke, toTtlSeconds } from '../lease.js';
 import type { Call, Holder } from '../types.js';
-import { isCreatedAt } from '../values.js';
+import { isCreatedAt, isModifiedAt } from '../values.js';
 import { putLabel, readHolder, readIfPermitted, rethrowWithHolder, withLabel } from './holder.js';
 import { Lock } from './lock.js';
 import { DONE } from './own-keys.js';
@@ -23,17 +23,13 @@ import { type Claim, createClaim, supervise } from './work.js';
  *                                        └── work throws, or the lease expires ──▶ absent
  *
  * While its value is `running`, the key is called the claim, and is attached to the lease of the
- * client that runs the work. Once its value is `done`, the key is called the record. A coordinator
- * attaches its records to a shared lease, and renews that lease for each new record. After a
- * limited time, called the sharing period, the coordinator switches to a new lease.
+ * client that runs the work. Once its value is `done`, the key is called the record. By default
+ * it has no lease. With `keepMs`, a coordinator attaches its records to a shared lease, and renews
+ * that lease for each new record. After a limited time, called the sharing period, the coordinator
+ * switches to a new lease.
  */
 
 const RUNNING = 'running';
-/**
- * The default of `keepMs`. It is long enough that a key named after a date is kept until that day
- * has ended in almost all time zones.
- */
-const DEFAULT_KEEP_MS = 48 * 60 * 60 * 1_000;
 /** The maximum lease TTL in etcd. */
 const MAX_KEEP_MS = 9e12;
 /**
@@ -58,7 +54,7 @@ export interface OnceOptions extends Call {
   /**
    * How long the cluster remembers that the work is done, in milliseconds. A call after that time
    * runs the work again. The key that marks the work as done can stay up to 10% longer, because
-   * such keys share leases. Default: 48 hours.
+   * such keys share leases. Default: Infinity, so the key stays until you delete it.
    */
   readonly keepMs?: number | undefined;
   /**
@@ -74,8 +70,8 @@ export interface OnceOptions extends Call {
 }
 
 const KEEP = rule(
-  `a number above 0 and at most ${MAX_KEEP_MS}`,
-  (value) => is.positive.accepts(value) && Number(value) <= MAX_KEEP_MS,
+  `Infinity, or a number above 0 and at most ${MAX_KEEP_MS}`,
+  (value) => value === Infinity || (is.positive.accepts(value) && Number(value) <= MAX_KEEP_MS),
 );
 const ONCE: Rules<OnceOptions> = { keepMs: KEEP, ttlMs: is.positive, ...WAIT };
 
@@ -99,11 +95,9 @@ export async function once<R>(
   options: OnceOptions = {},
 ): Promise<OnceResult<R>> {
   checkCall('once', { name: key, work }, options, ONCE);
-  const { keepMs = DEFAULT_KEEP_MS } = options;
+  const { keepMs = Infinity } = options;
   const claimed = await claimUnlessDone(context, key, keepMs, options).catch((thrown: unknown) =>
-    rethrowWithHolder(context, thrown, 'COORDINATION_TIMEOUT', (operation) =>
-      claimHolder(operation, key),
-    ),
+    rethrowWithHolder(context, thrown, options, (operation) => claimHolder(operation, key)),
   );
   if (claimed === null) return { ran: false };
   const { lock } = claimed;
@@ -113,8 +107,8 @@ export async function once<R>(
   try {
     const signals = { stop: stopped.signal };
     const claim = createClaim(lock.ownLease, signals, { key, token: lock.token });
-    const subject = { once: context.prefix + key };
-    const value = await supervise(context, subject, signals, () => work(claim));
+    const message = { kind: 'once', name: context.prefix + key, token: lock.token } as const;
+    const value = await supervise(context, message, signals, () => work(claim));
     // Stop forwarding the lock's signal, so that releasing the lock does not abort work that has
     // succeeded. If the work throws, this line is skipped, so releasing the lock aborts any tasks
     // that the work left running.
@@ -144,7 +138,8 @@ export async function claimHolder(operation: Operation, key: string): Promise<Ho
  */
 interface Claimed {
   readonly lock: Lock;
-  recordLease: RecordLease;
+  /** Undefined if the record does not expire. */
+  recordLease: RecordLease | undefined;
 }
 
 /** Waits until this client has claimed the work. Returns null if the work is already done. */
@@ -158,9 +153,13 @@ function claimUnlessDone(
   return wait.untilFound({ key }, async (operation) => {
     for (;;) {
       const { kv, revision } = await operation.get(key);
-      if (kv !== undefined) return isDone(kv) ? { found: null } : { nothingAt: revision };
-      const recordLease = chooseRecordLease(context, keepMs);
-      await renewOrGrant(operation, recordLease);
+      if (kv !== undefined) {
+        if (!isDone(kv)) return { nothingAt: revision };
+        if (keepMs === Infinity && kv.lease !== 0n) await removeExpiry(operation, kv);
+        return { found: null };
+      }
+      const recordLease = keepMs < Infinity ? chooseRecordLease(context, keepMs) : undefined;
+      if (recordLease) await renewOrGrant(operation, recordLease);
       const lease = await Lease.grant(operation, options.ttlMs, key);
       let lock: Lock | undefined;
       try {
@@ -173,6 +172,12 @@ function claimUnlessDone(
       if (lock !== undefined) return { found: { lock, recordLease } };
     }
   });
+}
+
+/** Keeps a record that was written with a `keepMs`, which release 0.4.0 had by default. */
+async function removeExpiry(operation: Operation, { key, modRevision }: KeyValue): Promise<void> {
+  const txn = { compare: [isModifiedAt(key, modRevision)], success: [opPut(key, DONE)] };
+  await operation.repeatableTxn(txn).catch(ignoreReason('NO_SPACE'));
 }
 
 function isDone({ key, value }: KeyValue): boolean {
@@ -206,7 +211,7 @@ async function tryToClaim(
   const [kv] = rangeResult(responses.at(-1));
   if (kv?.lease !== leaseId || lease.signal.aborted) return undefined;
   const position = { ...kv, revision: header.revision };
-  return new Lock(context, { kind: 'claim', name: key }, lease, position, askedAt);
+  return new Lock(context, { kind: 'once', name: key, isFinite: true }, lease, position, askedAt);
 }
 
 /**
@@ -262,8 +267,8 @@ async function keepRecordLease(context: Context, claimed: Claimed, keepMs: numbe
   const { signal } = claimed.lock.ownLease;
   const secure = (lease: RecordLease) =>
     run(context, { signal }, (operation) => renewOrGrant(operation, lease));
-  for (;;) {
-    const sharedMs = Math.min(claimed.recordLease.sharedUntil - clock.now(), DEFAULT_KEEP_MS);
+  while (claimed.recordLease) {
+    const sharedMs = claimed.recordLease.sharedUntil - clock.now();
     await clock.sleep(Math.max(sharedMs, RETRY_DELAY_MS), signal);
     if (signal.aborted) return;
     const current = chooseRecordLease(context, keepMs);
@@ -293,15 +298,17 @@ async function recordAsDone(
 ): Promise<boolean> {
   const { waitMs = Infinity } = options;
   const timeoutMs = Math.max(options.timeoutMs ?? context.defaultTimeoutMs(), waitMs);
-  const record = [opPut(key, DONE, { lease: recordLease.id })];
+  const record = [opPut(key, DONE, { lease: recordLease?.id ?? 0n })];
   // Overwriting the claim does not change the key's create revision, so the comparison has the same
   // result if the request is repeated.
   const txn = { compare: [isCreatedAt(key, token)], success: record, failure: record };
   const write = (operation: Operation) =>
     operation.retryOn('NO_SPACE', RETRY_DELAY_MS, async () => {
-      await renewOrGrant(operation, recordLease);
-      context.closing.open.delete(recordLease);
-      return (await operation.repeatableTxn(txn)).succeeded;
+      if (recordLease) {
+        await renewOrGrant(operation, recordLease);
+        context.closing.open.delete(recordLease);
+      }
+      return (await operation.urgentTxn(txn)).succeeded;
     });
   try {
     return await run(untilClosed(context), { timeoutMs }, write);

@@ -4,7 +4,7 @@ import { pagesOf, prefixRange, toBuffer } from '../../client/ranges.js';
 import type { Bytes, CallOptions, GetResponse, KeyValue } from '../../client/types.js';
 
 /*
- * Locks, elections and queues keep their keys below `<name>/`, as etcd's recipes do. The same
+ * Locks and elections keep their keys below `<name>/`, as etcd's recipes do. The same
  * prefix can also contain application data, and the keys of recipes with longer names such as
  * `<name>/x`. A recipe recognises its own keys by their form, and ignores the others. Jobs and
  * assignments need not be compatible with other etcd clients, so they keep their keys below a

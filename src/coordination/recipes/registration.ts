@@ -98,7 +98,7 @@ export class Registration<in T = string> implements AsyncDisposable {
     this.#lease = lease;
     this.#ownLeases.add(lease.leaseId);
     this.#revision = revision;
-    this.#finished = runUntil(context, [this.signal], (operation) =>
+    this.#finished = runUntil(context, [this.signal, context.closing.begun], (operation) =>
       this.#keepRegistered(operation),
     )
       .catch((thrown: unknown) => this.#over.abort(thrown))

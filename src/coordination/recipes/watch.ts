@@ -11,7 +11,7 @@ import { onAbort } from '../../lib/on-abort.js';
 import { is, rule, type Rules } from '../../lib/options.js';
 import { CALL, checkArgument, checkOptions, keyOr } from '../arguments.js';
 import { type Context, iterate, type Operation, run, setTimer, type Task } from '../context.js';
-import { CoordinationError, type CoordinationErrorCode } from '../errors.js';
+import { timedOut } from '../errors.js';
 import type { Call, Cancellable, Entry, Key } from '../types.js';
 import { type Decoder, type KeySelector, prefixRange, toEntry } from '../values.js';
 import { isOwn, type OwnKeys } from './own-keys.js';
@@ -224,7 +224,7 @@ export async function untilEvent(
 }
 
 /** The options of a call that waits for other clients. */
-export interface WaitOptions extends Call {
+interface WaitOptions extends Call {
   /**
    * How long to wait before failing with `COORDINATION_TIMEOUT`, in milliseconds. With 0, the call
    * tries once. Default: no limit.
@@ -239,14 +239,13 @@ export class Wait {
   readonly startedAt: number;
 
   /**
-   * @param what the start of the error message that is used when `waitMs` has passed, such as "no
-   *   item arrived in queue jobs"
+   * @param what the start of the error message that is used when `waitMs` has passed, such as
+   *   "invoices was not free"
    */
   constructor(
     private readonly context: Context,
     private readonly options: WaitOptions,
     private readonly what: string,
-    private readonly code: CoordinationErrorCode = 'COORDINATION_TIMEOUT',
   ) {
     this.startedAt = context.clock.now();
   }
@@ -268,9 +267,8 @@ export class Wait {
 
   /** Runs `work`, which waits for other clients, and aborts it when `waitMs` has passed. */
   async forOthers<T>(work: Task<T>, ...signals: AbortSignal[]): Promise<T> {
-    const { context, options, what, code } = this;
-    const error = () =>
-      new CoordinationError(code, `${what} within ${options.waitMs} ms`, { retryable: true });
+    const { context, options, what } = this;
+    const error = () => timedOut(`${what} within ${options.waitMs} ms`);
     if (this.leftMs <= 0) throw error();
     const late = new AbortController();
     const cancelTimer = setTimer(context, this.leftMs, () => late.abort(error()));

@@ -1,9 +1,11 @@
 import { backoffMs } from '../../lib/backoff.js';
+import { workChannel, type WorkMessage } from '../../lib/diagnostics.js';
 import { asError } from '../../lib/errors.js';
 import { onAbort } from '../../lib/on-abort.js';
-import { type Context, Operation, runUntil, setTimer, type Task, untilClosed } from '../context.js';
-import { badArgument, closed, CoordinationError } from '../errors.js';
-import { Lease } from '../lease.js';
+import type { CloseOptions } from '../closing.js';
+import { type Context, runUntil, setTimer, type Task, untilClosed } from '../context.js';
+import { badArgument, CoordinationError } from '../errors.js';
+import type { Lease } from '../lease.js';
 import { RESERVED } from './own-keys.js';
 
 /* Code shared by the recipes that call the application's functions. */
@@ -26,7 +28,8 @@ export interface Claim {
   /**
    * Fires when the work must stop. If the claim is about to be lost, the signal fires with
    * `COORDINATION_LEASE_LOST` before another client can take the work over. If the coordinator is
-   * closing, the signal fires with `COORDINATION_CLOSED`.
+   * closing, the signal fires with `COORDINATION_CLOSED`: at once for an assigned item, and after
+   * `closeGraceMs` for other work.
    */
   readonly signal: AbortSignal;
   /**
@@ -75,8 +78,8 @@ export function createClaim<Fields>(lease: Lease, signals: WorkSignals, fields: 
       return signals.stop;
     },
     throwIfLost() {
-      lease.throwIfLost();
       signals.lost?.throwIfAborted();
+      lease.throwIfLost();
     },
   };
 }
@@ -100,17 +103,22 @@ export function isAbort(thrown: unknown, { aborted, reason }: AbortSignal): bool
  * the `stop` signal has fired. If the work is still running SLOW_STOP_MS after the `lost` signal
  * has fired, this function abandons the work and rejects with that signal's reason. If abandoned
  * work ends later, this function logs a warning and discards the result.
- *
- * @param subject the fields that identify the work in log messages
+ * Closing waits for the work until it has ended or is abandoned.
  */
 export async function supervise<R>(
   context: Context,
-  subject: object,
+  message: WorkMessage,
   { stop, lost }: WorkSignals,
   work: () => R | Promise<R>,
 ): Promise<R> {
-  const { logger } = context;
-  const cleanUps: (() => void)[] = [];
+  const { logger, closing } = context;
+  const { kind, name, ...details } = message;
+  const subject = { [kind]: name, ...details };
+  const part = details.item ?? details.tick?.toISOString();
+  const cleanUps = [closing.waitFor({ name: part ? `${name}/${part}` : name }, closing.ended)];
+  const cleanUp = (): void => {
+    for (const one of cleanUps.splice(0)) one();
+  };
   const afterGrace = (signal: AbortSignal, onDeadline: () => void) =>
     cleanUps.push(
       onAbort(signal, () => cleanUps.push(setTimer(context, SLOW_STOP_MS, onDeadline))),
@@ -119,10 +127,14 @@ export async function supervise<R>(
     const fields = { ...subject, reason: asError(stop.reason).message, afterMs: SLOW_STOP_MS };
     logger.warn(fields, 'work is still running after its abort signal has fired');
   });
-  const working = (async () => work())();
+  const call = async () => work();
+  const working = workChannel.hasSubscribers ? workChannel.tracePromise(call, message) : call();
   try {
     return await new Promise((resolve, reject) => {
       working.then(resolve, reject);
+      // After a forced close, no timer may keep the process alive.
+      const onForced = () => (lost ? reject(asError(closing.ended.reason)) : cleanUp());
+      cleanUps.push(onAbort(closing.ended, onForced));
       if (lost === undefined) return;
       afterGrace(lost, () => {
         reject(asError(lost.reason));
@@ -132,60 +144,59 @@ export async function supervise<R>(
       });
     });
   } finally {
-    for (const cleanUp of cleanUps) cleanUp();
+    cleanUp();
   }
 }
 
 /**
- * A replica's participation in a job or an assignment. The participant obtains a lease and calls
- * `takePart` with it. Whenever the lease is lost, the participant obtains a new one and calls
- * `takePart` again. This continues until the participant is closed.
+ * A replica's participation in a job, an assignment or an election. It runs in the background and
+ * retries after failures, until it is closed.
  */
 export abstract class Participant {
-  /** A context whose requests continue while the coordinator is closing. */
+  /** A context with the participant's own `closing`. Its requests continue while it is closing. */
   readonly context: Context;
-  /** The name of the job or assignment, including the namespace prefix. Used in log messages. */
+  /** The name, including the namespace prefix. Used in log messages. */
   readonly name: string;
-  readonly #closer = new AbortController();
-  /** Fires when the participant or its coordinator is closed. */
-  readonly closed: AbortSignal = this.#closer.signal;
-  readonly #finished: Promise<void>;
+  /** Fires when the participant or its coordinator begins to close. */
+  readonly closed: AbortSignal;
 
-  constructor(context: Context, name: string, ttlMs: number | undefined) {
-    this.context = untilClosed(context);
+  constructor(context: Context, kind: WorkMessage['kind'], name: string) {
     this.name = context.prefix + name;
     // Reject a name that contains the reserved segment, because its keys could mix with the keys of
     // another job or assignment.
     if (`${this.name}/`.includes(RESERVED)) {
       throw badArgument(`${this.name}/ contains ${RESERVED}, which is reserved: use another name`);
     }
-    const { signal } = context;
-    signal.throwIfAborted();
-    const removeListener = onAbort(signal, () => this.#closer.abort(signal.reason));
-    this.#finished = this.repeatUntilDone(this.closed, async () => {
-      for (;;) {
-        const lease = await runUntil(context, [this.closed], (operation) =>
-          Lease.grant(operation, ttlMs, name),
-        );
-        context.closing.waitFor(this.name, lease.signal);
-        await this.takePart(lease);
-      }
-    }).finally(removeListener);
+    context.closing.begun.throwIfAborted();
+    const { participants, logger } = context;
+    const id = `${kind} ${this.name}`;
+    // After a hot reload, the old code must not take turns with the new code.
+    const earlier = participants.get(id);
+    if (earlier) {
+      logger.warn({ [kind]: this.name }, 'a second call with the same name has replaced the first');
+      void earlier.close();
+    }
+    const closing = context.closing.child(id);
+    this.context = untilClosed({ ...context, closing });
+    this.closed = closing.begun;
+    participants.set(id, closing);
+    onAbort(this.closed, () => participants.delete(id));
   }
 
   /** Reports an error. The participant retries the failed action afterwards. */
   abstract onFailure(error: Error): void;
 
-  protected abstract takePart(lease: Lease): Promise<void>;
+  close(options?: CloseOptions): Promise<void> {
+    return this.context.closing.close(options);
+  }
 
-  /** Resolves when all work has ended or was abandoned, including work whose lease was lost. */
-  protected abstract untilEnded(): Promise<unknown>;
-
-  /** Tells the work to stop, and waits until it has ended or has been abandoned. */
-  async close(): Promise<void> {
-    this.#closer.abort(closed(this.name));
-    await this.#finished;
-    await this.untilEnded();
+  /** Repeats `round` until the participant is closed, with a backoff after a failure. */
+  protected repeat(round: Task<void>): void {
+    void this.repeatUntilDone(this.closed, () =>
+      runUntil(this.context, [this.closed], async (operation) => {
+        while (!operation.signal.aborted) await round(operation);
+      }),
+    );
   }
 
   /**
@@ -211,27 +222,6 @@ export abstract class Participant {
       if (clock.now() - begunAt > MAX_BACKOFF_MS) retries = 0;
       if (!signal.aborted) await clock.sleep(backoffMs(BACKOFF, retries++), signal);
     }
-  }
-
-  /**
-   * Runs `loop` until it returns, `lease` is lost, or one of `signals` fires. If `loop` fails, for
-   * example because the cluster refuses a request, it is restarted after a backoff. During the
-   * backoff, the lease stays alive and the application's work keeps running.
-   */
-  async runWhileLeased(lease: Lease, signals: AbortSignal[], loop: Task<unknown>): Promise<void> {
-    const operation = new Operation(
-      this.context,
-      { timeoutMs: Infinity },
-      lease.signal,
-      ...signals,
-    );
-    await this.repeatUntilDone(operation.signal, () =>
-      loop(operation).catch((thrown: unknown) => {
-        lease.loseIfNotFound(thrown);
-        if (!operation.signal.aborted) throw thrown;
-      }),
-    );
-    operation.end();
   }
 }
 

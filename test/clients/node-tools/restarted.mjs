@@ -9,7 +9,7 @@ await node.ready();
 const coordinator = node.coordinator();
 const start = await coordinator.counter('starts').add(1);
 // A test that waits for the end of this lease fails.
-await coordinator.lead('scheduler', work, { ttlMs: 600_000 });
+coordinator.lead('scheduler', work, { ttlMs: 600_000 });
 
 function work({ signal }) {
   console.log(`start ${start} leads`);

@@ -1,0 +1,104 @@
+import type { ClusterClient } from '../../client/cluster-client.js';
+import { pagesOf, prefixRange } from '../../client/ranges.js';
+import type { JobStatus, TickStatus } from '../../coordination/index.js';
+import { defineCommand, type Globals } from '../command.js';
+import { withClient } from '../connect.js';
+import { commandError } from '../failure.js';
+import { formatRows, type Output, writeResult } from '../output.js';
+import { printable } from './lock.js';
+
+const NONE = '-';
+
+/** Loaded on demand, because most commands do not need the coordinator. */
+const loadJobs = () => import('../../coordination/recipes/job-status.js');
+
+const list = defineCommand({
+  usage: 'job list [prefix]',
+  description:
+    'Lists the scheduled jobs of applications. Shows the last tick that has succeeded, the last ' +
+    'one that has failed, the hosts that are running a tick, and the next tick. It scans ' +
+    'all key names, so pass a prefix if there are millions, or if you may not read all keys.',
+  examples: ['raftkv job list', 'raftkv job list billing/ -w json'],
+  hasTable: true,
+  async run({ args: [prefix = ''], globals }) {
+    const jobs = await withClient(globals, (client) => readJobs(client, prefix));
+    const rows = jobs.map((job) => [
+      printable(job.name),
+      job.lastSuccess?.tick.toISOString() ?? NONE,
+      job.lastFailure?.tick.toISOString() ?? NONE,
+      printable(job.running.map(({ host }) => host).join(' ')) || NONE,
+      describeNext(job),
+    ]);
+    const header = ['NAME', 'LAST SUCCESS', 'LAST FAILURE', 'RUNNING ON', 'NEXT TICK'];
+    await writeJobs(globals, jobs, formatRows({ ...globals, format: 'table' }, header, rows));
+  },
+});
+
+const status = defineCommand({
+  usage: 'job status <name>',
+  description:
+    'Shows the last success, the last failure and the next tick of a scheduled job. Also lists ' +
+    'the ticks that are running, pending or given up. The name includes the namespace.',
+  examples: ['raftkv job status invoices', 'raftkv job status invoices -w json'],
+  async run({ args: [name = ''], globals }) {
+    const { readJobStatus } = await loadJobs();
+    const job = await withClient(globals, (client) => readJobStatus(client, name));
+    if (job === undefined) {
+      throw commandError(
+        `there is no job ${name}; \`raftkv job list\` shows the names of all jobs`,
+      );
+    }
+    const lines = [
+      `last success: ${describe(job.lastSuccess)}`,
+      `last failure: ${describe(job.lastFailure)}`,
+      `next tick: ${describeNext(job)}`,
+      ...job.running.map((tick) => `running: ${describe(tick)}`),
+      ...job.pending.map((tick) => `pending: ${describe(tick)}`),
+      ...job.failed.map((tick) => `given up: ${describe(tick)}`),
+    ];
+    await writeJobs(
+      globals,
+      job,
+      lines.map((line) => `${printable(line)}\n`),
+    );
+  },
+});
+
+export const jobCommands = [list, status];
+
+async function readJobs(client: ClusterClient, prefix: string) {
+  const { jobNameOf, readJobStatus } = await loadJobs();
+  const { key, rangeEnd } = prefixRange(prefix);
+  const jobs = [];
+  for await (const { kvs } of pagesOf(client, key, { rangeEnd, keysOnly: true })) {
+    for (const name of kvs.flatMap((kv) => jobNameOf(kv.key.toString()) ?? [])) {
+      const job = await readJobStatus(client, name);
+      if (job) jobs.push({ name, ...job });
+    }
+  }
+  return jobs;
+}
+
+function writeJobs(globals: Globals, jobs: object, text: Output) {
+  // The round trip turns dates into strings.
+  return writeResult(globals, JSON.parse(JSON.stringify(jobs)), text);
+}
+
+function describeNext({ nextTick }: JobStatus): string {
+  if (nextTick === undefined) return NONE;
+  return nextTick.toISOString() + (nextTick.getTime() < Date.now() ? ' (overdue)' : '');
+}
+
+function describe(status: TickStatus | undefined): string {
+  if (status === undefined) return NONE;
+  const { tick, attempts, host, pid, startedAt, endedAt, error } = status;
+  const parts = [
+    `tick ${tick.toISOString()}`,
+    attempts > 0 && `attempt ${attempts}`,
+    host && `process ${pid} on ${host}`,
+    startedAt && `started ${startedAt.toISOString()}`,
+    endedAt && `ended ${endedAt.toISOString()}`,
+    error,
+  ];
+  return parts.filter(Boolean).join(', ');
+}
