@@ -141,7 +141,7 @@ export class Calls {
       } catch (thrown) {
         const delayMs = backoffMs(BACKOFF, retries, this.random);
         const hasTime = this.clock.now() + delayMs < request.deadline;
-        if (!hasTime || !canRepeat(thrown) || !this.#takeRetry(thrown, waitForReady)) {
+        if (!hasTime || !canRepeat(thrown) || !this.#takeRetry(thrown, waitForReady, retries)) {
           const maybeApplied = request.maybeExecuted && isIdempotent && !method.readOnly;
           throw withCaller(maybeApplied ? asMaybeApplied(thrown) : thrown);
         }
@@ -154,7 +154,9 @@ export class Calls {
    * Returns whether a call may be retried after a backoff. A retry after a `too many requests`
    * error is deducted from the retry budget.
    */
-  #takeRetry({ reason }: ClientError, waitForReady: boolean): boolean {
+  #takeRetry(error: ClientError, waitForReady: boolean, retries: number): boolean {
+    const { reason } = error;
+    if (retries === 0 && isTokenError(error)) return true;
     if (reason !== 'TOO_MANY_REQUESTS') return waitForReady || reason === 'NO_LEADER';
     if (this.#retryBudget < 1) return false;
     this.#retryBudget--;
@@ -172,7 +174,7 @@ export class Calls {
     onMessage: (message: Buffer) => void,
   ): Promise<void> {
     return this.#send({
-      route,
+      route: { ...route, blocking: true },
       options,
       isIdempotent: true,
       deadline: this.clock.now() + (options.timeoutMs ?? Infinity),
@@ -210,7 +212,7 @@ export class Calls {
   async #send<T>(request: Request<T>): Promise<T> {
     const { route, options, isIdempotent, deadline, weight } = request;
     const { signal, requireLeader = !route.local } = options;
-    const endpoint = await this.endpoints.next(weight, deadline, signal);
+    const { endpoint, inFlight } = await this.endpoints.next(weight, deadline, signal);
     const sentAt = this.clock.now();
     const { channel } = endpoint;
     const login = this.authenticator?.token(channel);
@@ -243,7 +245,7 @@ export class Calls {
         retryable: true,
       });
     } finally {
-      endpoint.inFlight.leave(weight);
+      inFlight.leave(weight);
     }
   }
 

@@ -1,4 +1,4 @@
-import { Status } from '../rpc/status.js';
+import { EtcdError, Status } from '../rpc/status.js';
 
 /** The error of a failed call, with the gRPC status code and the server's message. */
 export class ChannelError extends Error {
@@ -15,7 +15,9 @@ export const MOVED = new ChannelError(Status.UNAVAILABLE, 'the connection was re
 
 /** Whether a call has failed with an answer that shows that the member is working. */
 export function isAnswer(thrown: unknown): boolean {
-  if (!(thrown instanceof ChannelError)) return false;
+  if (!(thrown instanceof ChannelError) || thrown.message === EtcdError.notForLearners) {
+    return false;
+  }
   return thrown.status !== Status.UNAVAILABLE && thrown.status !== Status.DEADLINE_EXCEEDED;
 }
 
@@ -81,10 +83,10 @@ export interface Channel {
   /** Throws ClientError or ChannelError if the stream cannot be opened. */
   stream(call: ChannelCall, listener: ChannelStreamListener): ChannelStream;
   /**
-   * Looks for a member with a leader behind the same endpoint, and sends later calls there. A
-   * channel that always reaches the same member lacks this method.
+   * Unless the current member works, looks for another one behind the same endpoint, and sends
+   * later calls there. A channel that always reaches the same member lacks this method.
    */
-  reconnect?(): void;
+  reconnect?(onReplaced: () => void): void;
   /** Cancels all calls and streams. Later calls fail. */
   close(): void;
 }

@@ -19,7 +19,7 @@ import type {
   Watcher,
   WatchRequestOptions,
 } from './types.js';
-import { WatchStream } from './watch-stream.js';
+import { Watches } from './watch-stream.js';
 import { ResumingWatcher } from './watcher.js';
 
 /** The options that all kinds of clients accept. */
@@ -68,7 +68,7 @@ export const CLUSTER_CLIENT: Rules<ClusterClientOptions> = {
 /** A client that switches to another member when the member that it uses fails. */
 export class ClusterClient extends Client {
   readonly #calls: Calls;
-  readonly #watches: WatchStream;
+  readonly #watches: Watches;
   readonly #closed = new AbortController();
 
   /**
@@ -94,7 +94,7 @@ export class ClusterClient extends Client {
       auth && new Authenticator(auth),
       defaultTimeout(commandTimeoutMs),
     );
-    this.#watches = new WatchStream(this.#calls);
+    this.#watches = new Watches(this.#calls, this.closed);
   }
 
   get closed(): AbortSignal {
@@ -141,7 +141,6 @@ export class ClusterClient extends Client {
 
   override close(): void {
     this.#closed.abort();
-    this.#watches.stop();
     for (const { channel } of this.#calls.endpoints.all) channel.close();
   }
 }

@@ -24,6 +24,8 @@ const AVOID_MS = 1_000;
 export const MAX_CALLS_IN_FLIGHT = 256;
 /** A member that has not answered within a shorter time may still be healthy. */
 export const MIN_ATTEMPT_MS = 200;
+/** An endpoint is down if calls wait for it, and none of its calls has ended for this long. */
+const STALL_MS = 1_000;
 /** The minimum time between two replacements of an endpoint's connection. */
 const RECONNECT_INTERVAL_MS = 500;
 
@@ -37,10 +39,11 @@ class Endpoint {
    */
   isDown = false;
   reconnectedAt = -Infinity;
+  isMonitored = false;
 
   constructor(
     readonly channel: Channel,
-    readonly inFlight: Limiter,
+    public inFlight: Limiter,
   ) {}
 }
 
@@ -70,14 +73,19 @@ export class Endpoints {
    *
    * @param weight the number of calls that this call counts as. With 0, it never waits for others
    */
-  async next(weight: number, deadline: number, signal?: AbortSignal): Promise<Endpoint> {
+  async next(weight: number, deadline: number, signal?: AbortSignal) {
     for (;;) {
       const endpoint = await this.#select(signal, deadline - this.clock.now());
-      const { channel, inFlight, isDown: wasDown } = endpoint;
-      if (weight === 0 || inFlight.tryEnter(weight)) return endpoint;
+      const { channel, inFlight } = endpoint;
+      if (weight === 0 || inFlight.tryEnter(weight)) return { endpoint, inFlight };
+      for (const other of this.all) {
+        if (this.#isReady(other) && other.inFlight.tryEnter(weight)) {
+          return { endpoint: other, inFlight: other.inFlight };
+        }
+      }
+      if (!endpoint.isMonitored) void this.#monitorQueue(endpoint);
       if (await inFlight.enter(weight, deadline, signal)) {
-        const hasFailed = !channel.isConnected || (endpoint.isDown && !wasDown);
-        if (!hasFailed && this.clock.now() < deadline) return endpoint;
+        if (channel.isConnected && this.clock.now() < deadline) return { endpoint, inFlight };
         inFlight.leave(weight);
       }
       if (signal?.aborted) throw aborted(channel.endpoint, signal);
@@ -85,12 +93,31 @@ export class Endpoints {
     }
   }
 
+  /** Moves the waiting calls away from a member that has stopped answering. */
+  async #monitorQueue(endpoint: Endpoint): Promise<void> {
+    endpoint.isMonitored = true;
+    do {
+      const { inFlight } = endpoint;
+      const { departures } = inFlight;
+      await this.clock.sleep(STALL_MS);
+      if (inFlight.departures > departures) continue;
+      this.#setDown(endpoint);
+      if (this.all.some((one) => this.#isHealthy(one))) inFlight.dismissWaiters();
+      else this.#reconnect(endpoint, this.clock.now() - STALL_MS);
+    } while (endpoint.inFlight.hasWaiters);
+    endpoint.isMonitored = false;
+  }
+
+  #isReady(endpoint: Endpoint): boolean {
+    return (this.all.length === 1 || this.#isHealthy(endpoint)) && endpoint.channel.isConnected;
+  }
+
   #select(signal: AbortSignal | undefined, leftMs: number): Endpoint | Promise<Endpoint> {
     const turn = this.#turn++ % this.all.length;
     const endpoint = this.all[turn] as Endpoint;
-    const isPreferred = this.all.length === 1 || this.#isHealthy(endpoint);
-    const isReady = isPreferred && endpoint.channel.isConnected;
-    return isReady && !signal?.aborted ? endpoint : this.#connect(turn, signal, leftMs);
+    return this.#isReady(endpoint) && !signal?.aborted
+      ? endpoint
+      : this.#connect(turn, signal, leftMs);
   }
 
   async #connect(turn: number, signal: AbortSignal | undefined, leftMs: number): Promise<Endpoint> {
@@ -141,7 +168,11 @@ export class Endpoints {
     if (usedAt < reconnectedAt || now < reconnectedAt + RECONNECT_INTERVAL_MS) return;
     if (this.all.some((one) => this.#isHealthy(one))) return;
     endpoint.reconnectedAt = now;
-    channel.reconnect?.();
+    channel.reconnect?.(() => {
+      // The calls on the old connection may never be answered, and must not block the new one.
+      endpoint.inFlight.dismissWaiters();
+      endpoint.inFlight = new Limiter(this.clock, MAX_CALLS_IN_FLIGHT);
+    });
   }
 
   #setDown(endpoint: Endpoint): void {

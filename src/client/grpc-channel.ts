@@ -14,7 +14,7 @@ import {
 } from './channel.js';
 import { aborted, CLIENT_PORT_HINT, ClientError, unlessAborted, unreachable } from './errors.js';
 import { GrpcConnection } from './grpc-connection.js';
-import { FIRST_ADDRESS, toGrpcTarget } from './grpc-resolver.js';
+import { FIRST_ADDRESS, SOCKET_SIGNAL, toGrpcTarget } from './grpc-resolver.js';
 import { createTlsSource, type TlsOptions } from './tls-options.js';
 
 /**
@@ -35,6 +35,8 @@ const LOOKUP_POLL_MS = 250;
  * and waits this long after each dial. Earlier dials continue meanwhile.
  */
 const DIAL_WAITS_MS = [200, 200, 400, 400, 800, 1_000];
+/** Before each dial, the current connection gets this long to show that it works after all. */
+const HEAD_START_MS = 100;
 
 const CHANNEL_OPTIONS: grpc.ClientOptions = {
   // No limit here, because the server already limits the size of responses.
@@ -85,9 +87,14 @@ export class GrpcChannel implements Channel {
     this.#host = host;
     this.#open = (options) =>
       new GrpcConnection(
-        new grpc.Client(target, credentials, { ...CHANNEL_OPTIONS, ...options }),
+        (signal) =>
+          new grpc.Client(target, credentials, {
+            ...CHANNEL_OPTIONS,
+            ...options,
+            [SOCKET_SIGNAL]: signal,
+          }),
         this.#closed.signal,
-        () => this.reconnect(),
+        () => void this.#replace(),
       );
     this.#connection = this.#open();
   }
@@ -136,10 +143,13 @@ export class GrpcChannel implements Channel {
     return this.#connection.stream(call, listener);
   }
 
-  reconnect(): void {
-    if (this.#isReconnecting) return;
-    this.#isReconnecting = true;
-    void this.#reconnect().finally(() => (this.#isReconnecting = false));
+  reconnect(onReplaced: () => void): void {
+    const suspect = this.#connection;
+    void this.#replace(suspect).then(() => {
+      if (this.#connection === suspect) return;
+      onReplaced();
+      suspect.moveCalls();
+    });
   }
 
   close(): void {
@@ -148,13 +158,18 @@ export class GrpcChannel implements Channel {
     this.#connection.retire();
   }
 
-  /** Keeps the old connection if no dial succeeds, for example while DNS is down. */
-  async #reconnect(): Promise<void> {
+  /**
+   * Replaces the connection, unless no dial succeeds, for example because DNS is down.
+   * @param suspect the current connection, if it should stay in case that its member works
+   */
+  async #replace(suspect?: GrpcConnection): Promise<void> {
+    if (this.#isReconnecting) return;
+    this.#isReconnecting = true;
     const over = new AbortController();
     const removeListener = onAbort(this.#closed.signal, () => over.abort(null));
     for (const [position, waitMs] of DIAL_WAITS_MS.entries()) {
       if (over.signal.aborted) break;
-      const dial = this.#dial(over);
+      const dial = this.#dial(over, suspect);
       const waited = new SystemClock().sleep(waitMs, over.signal);
       if (position === 0) {
         this.#firstDial = Promise.race([dial, waited]).finally(() => (this.#firstDial = null));
@@ -163,17 +178,19 @@ export class GrpcChannel implements Channel {
     }
     over.abort(null);
     removeListener();
+    this.#isReconnecting = false;
   }
 
-  /** Opens a connection. If its member has a leader, switches to it and aborts `over`. */
-  async #dial(over: AbortController): Promise<void> {
+  /** Opens a connection. Aborts `over` if either that connection or `suspect` works. */
+  async #dial(over: AbortController, suspect?: GrpcConnection): Promise<void> {
     const { signal } = over;
+    if (suspect) {
+      const checked = isWorking(suspect, signal).then((works) => works && over.abort(null));
+      await Promise.race([checked, new SystemClock().sleep(HEAD_START_MS, signal)]);
+      if (signal.aborted) return;
+    }
     const connection = this.#open({ [FIRST_ADDRESS]: this.#firstAddress++ });
-    // This method needs no token, and only a member that reaches the majority answers it.
-    const { path } = AuthService.AuthStatus;
-    const call = { path, timeoutMs: Infinity, requireLeader: true, signal };
-    const isWorking = await connection.unary(call, Buffer.alloc(0)).then(() => true, isAnswer);
-    if (!isWorking || signal.aborted) return connection.retire();
+    if (!(await isWorking(connection, signal)) || signal.aborted) return connection.retire();
     this.#connection.retire();
     this.#connection = connection;
     over.abort(null);
@@ -194,6 +211,13 @@ export class GrpcChannel implements Channel {
       /Last error: (?:Error: )?(.*?)(?:\. Resolution note:.*)?$/s.exec(text)?.[1] ?? text,
     );
   }
+}
+
+function isWorking(connection: GrpcConnection, signal: AbortSignal): Promise<boolean> {
+  // This method needs no token, and only a member that reaches the majority answers it.
+  const { path } = AuthService.AuthStatus;
+  const call = { path, timeoutMs: Infinity, requireLeader: true, signal };
+  return connection.unary(call, Buffer.alloc(0)).then(() => true, isAnswer);
 }
 
 /**

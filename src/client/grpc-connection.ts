@@ -19,7 +19,7 @@ import { ClientError } from './errors.js';
  * replaced if it needs many.
  */
 
-/** After a unary call was cancelled or has timed out, the server gets this long to answer it. */
+/** After a short call was cancelled or has timed out, the server gets this long to answer it. */
 const RESET_DELAY_MS = 1_000;
 const MAX_RESETS = 100;
 /** The header `grpc-timeout` has at most eight digits. */
@@ -32,6 +32,8 @@ const asIs = (bytes: Uint8Array): Buffer => bytes as Buffer;
 
 /** One client of grpc-js, and its calls. It connects to one address at a time. */
 export class GrpcConnection {
+  readonly #client: grpc.Client;
+  readonly #sockets = new AbortController();
   readonly #clock = new SystemClock();
   readonly #deadlines = new Deadlines(this.#clock);
   /** For each call in flight, a function that ends it if it is movable. */
@@ -44,13 +46,15 @@ export class GrpcConnection {
    * @param onTooManyResets asks for a replacement of this connection
    */
   constructor(
-    private readonly client: grpc.Client,
+    createClient: (socketSignal: AbortSignal) => grpc.Client,
     private readonly closed: AbortSignal,
     private readonly onTooManyResets: () => void,
-  ) {}
+  ) {
+    this.#client = createClient(this.#sockets.signal);
+  }
 
   get channel(): grpc.ChannelInterface {
-    return this.client.getChannel();
+    return this.#client.getChannel();
   }
 
   get isConnected(): boolean {
@@ -65,19 +69,23 @@ export class GrpcConnection {
         reject(toError(failure ?? { code: Status.INTERNAL, details: 'the response is missing' }));
       };
       const metadata = this.#prepare(call);
-      const active = this.client.makeUnaryRequest(call.path, asIs, asIs, request, metadata, onEnd);
-      const release = this.#track(active, call, call.isBlocking ? 0 : RESET_DELAY_MS, reject);
+      const active = this.#client.makeUnaryRequest(call.path, asIs, asIs, request, metadata, onEnd);
+      const release = this.#track(active, call, reject);
     });
   }
 
   stream(call: ChannelCall, listener: ChannelStreamListener): ChannelStream {
-    const active = this.client.makeBidiStreamRequest(call.path, asIs, asIs, this.#prepare(call));
+    const active = this.#client.makeBidiStreamRequest(call.path, asIs, asIs, this.#prepare(call));
     let isOver = false;
     const end = (error: ChannelError | null): void => {
       if (!isOver) listener.onEnd(error);
       isOver = true;
     };
-    const release = this.#track(active, call, 0, end);
+    const release = this.#track(active, call, (error) => {
+      end(error);
+      // This lets the server end the stream of a lease renewal without a reset.
+      if (!call.isBlocking) active.end();
+    });
     active.on('data', (message: Buffer) => {
       if (!isOver) listener.onMessage(message);
     });
@@ -97,15 +105,21 @@ export class GrpcConnection {
     };
   }
 
-  /** Ends the movable calls, and closes the connection as soon as the others have ended. */
+  /** Ends the movable calls with `MOVED`. */
+  moveCalls(): void {
+    for (const move of this.#calls) move();
+  }
+
+  /** Closes the connection as soon as its calls have ended. */
   retire(): void {
     this.#isRetired = true;
-    for (const move of this.#calls) move();
     this.#closeIfUnused();
   }
 
   #closeIfUnused(): void {
-    if (this.#isRetired && this.#calls.size === 0) this.client.close();
+    if (!this.#isRetired || this.#calls.size > 0) return;
+    this.#client.close();
+    setImmediate(() => this.#sockets.abort());
   }
 
   /** Returns the metadata of a call. Throws if the call must not be sent. */
@@ -128,13 +142,12 @@ export class GrpcConnection {
    */
   #track(
     active: grpc.Call,
-    { signal, timeoutMs, isMovable }: ChannelCall,
-    resetDelayMs: number,
+    { signal, timeoutMs, isMovable, isBlocking }: ChannelCall,
     fail: (error: ChannelError) => void,
   ): () => void {
     const setTimer = (ms: number, onDeadline: () => void) =>
       this.#deadlines.add({ deadline: this.#clock.now() + ms, onDeadline });
-    const abandon = (error: ChannelError, delayMs = resetDelayMs): void => {
+    const abandon = (error: ChannelError, delayMs = isBlocking ? 0 : RESET_DELAY_MS): void => {
       fail(error);
       this.#deadlines.delete(timer);
       if (delayMs === 0) this.#reset(active);

@@ -1,4 +1,3 @@
-import { isIP } from 'node:net';
 import { type ChannelOptions, experimental, Metadata, status } from '@grpc/grpc-js';
 import { resolveHost } from '../lib/names.js';
 
@@ -9,17 +8,21 @@ const SCHEME = 'raftkv';
  */
 export const FIRST_ADDRESS = 'raftkv.first_address';
 /**
+ * A channel option with an AbortSignal that destroys the channel's sockets. grpc-js itself leaves a
+ * socket open that is still connecting, but it passes each address to `net.connect` as it is.
+ */
+export const SOCKET_SIGNAL = 'raftkv.socket_signal';
+/**
  * The minimum time between two DNS lookups. grpc-js requests a new lookup after each failed
  * connection attempt.
  */
 const MIN_INTERVAL_MS = 1_000;
 
 /**
- * Returns the grpc-js target for `host:port`. Host names use a custom resolver, because the one in
+ * Returns the grpc-js target for `host:port`. It uses a custom resolver, because the one in
  * grpc-js would block a thread of libuv's pool during each lookup.
  */
 export function toGrpcTarget(address: string): string {
-  if (isIP(experimental.splitHostPort(address)?.host ?? '') !== 0) return `dns:${address}`;
   experimental.registerResolver(SCHEME, NameResolver);
   return `${SCHEME}:${address}`;
 }
@@ -74,10 +77,11 @@ class NameResolver implements experimental.Resolver {
 
   #resolve(signal: AbortSignal): Promise<Result> {
     const { host = '', port = 0 } = experimental.splitHostPort(this.target.path) ?? {};
+    const closed: unknown = this.options[SOCKET_SIGNAL];
     return resolveHost(host, signal).then(
       (hosts) =>
         experimental.statusOrFromValue(
-          this.#inOrder(hosts).map((host) => ({ addresses: [{ host, port }] })),
+          this.#inOrder(hosts).map((host) => ({ addresses: [{ host, port, signal: closed }] })),
         ),
       ({ message: details }: Error) =>
         experimental.statusOrFromError({

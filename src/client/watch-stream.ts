@@ -1,4 +1,5 @@
 import { backoffMs } from '../lib/backoff.js';
+import { onAbort } from '../lib/on-abort.js';
 import {
   type WatchCreateRequest,
   type WatchRequest,
@@ -35,17 +36,56 @@ export interface Subscriber {
 }
 
 /**
- * The gRPC stream that all watches of a client share. When it ends, a new one is opened, usually to
+ * The watches of a client. They share one stream, with one exception: a stream keeps the token with
+ * which it was opened. When that token has expired, the established watches continue undisturbed,
+ * and new watches get a new stream.
+ */
+export class Watches {
+  readonly #streams = new Map<Subscriber, WatchStream>();
+  #current: WatchStream | null = null;
+
+  /** @param closed fires when the client is closed */
+  constructor(
+    private readonly calls: Calls,
+    private readonly closed: AbortSignal,
+  ) {}
+
+  add(subscriber: Subscriber): void {
+    this.#current ??= new WatchStream(this.calls, this.closed, (refused) => {
+      if (this.#streams.get(refused) === this.#current) this.#current = null;
+      this.remove(refused);
+      this.add(refused);
+    });
+    this.#streams.set(subscriber, this.#current);
+    this.#current.add(subscriber);
+  }
+
+  remove(subscriber: Subscriber): void {
+    this.#streams.get(subscriber)?.remove(subscriber);
+    this.#streams.delete(subscriber);
+  }
+
+  requestProgress(subscriber: Subscriber): void {
+    this.#streams.get(subscriber)?.requestProgress(subscriber);
+  }
+}
+
+/**
+ * Keeps a gRPC stream open for its watches. When the stream ends, a new one is opened, usually to
  * another member, and all watches resume there.
  */
-export class WatchStream {
+class WatchStream {
   readonly #subscribers = new Set<Subscriber>();
   /** Ends the loop that keeps a stream open. Null if the loop is not running. */
   #running: AbortController | null = null;
   #idle: AbortController | null = null;
   #open: OpenStream | null = null;
 
-  constructor(private readonly calls: Calls) {}
+  constructor(
+    private readonly calls: Calls,
+    private readonly closed: AbortSignal,
+    private readonly onTokenExpired: (refused: Subscriber) => void,
+  ) {}
 
   add(subscriber: Subscriber): void {
     this.#idle?.abort(null);
@@ -53,16 +93,17 @@ export class WatchStream {
     this.#open?.add(subscriber);
     if (this.#running !== null) return;
     this.#running = new AbortController();
-    void this.#run(this.#running.signal);
+    const removeListener = onAbort(this.closed, () => this.#stop());
+    void this.#run(this.#running.signal).finally(removeListener);
   }
 
   remove(subscriber: Subscriber): void {
     if (!this.#subscribers.delete(subscriber)) return;
     this.#open?.remove(subscriber);
-    if (this.#subscribers.size > 0) return;
+    if (this.#subscribers.size > 0 || this.#running === null) return;
     const { signal } = (this.#idle = new AbortController());
     void this.calls.clock.sleep(IDLE_MS, signal).then(() => {
-      if (!signal.aborted) this.stop();
+      if (!signal.aborted) this.#stop();
     });
   }
 
@@ -70,8 +111,7 @@ export class WatchStream {
     this.#open?.requestProgress(subscriber);
   }
 
-  /** Closes the stream. There must be no watches. */
-  stop(): void {
+  #stop(): void {
     this.#idle?.abort(null);
     this.#running?.abort(null);
     this.#running = null;
@@ -84,11 +124,14 @@ export class WatchStream {
       const error: unknown = await this.#follow(signal).catch((thrown: unknown) => thrown);
       if (signal.aborted) return;
       if (this.#open?.hasResumedAll) failures = 0;
+      const suspect = this.#open?.suspect;
       this.#open = null;
       if (!canResumeAfter(error)) {
-        for (const subscriber of [...this.#subscribers]) subscriber.fail(error);
+        for (const subscriber of suspect ? [suspect] : [...this.#subscribers]) {
+          subscriber.fail(error);
+        }
       }
-      if (this.#subscribers.size === 0) return this.stop();
+      if (this.#subscribers.size === 0) return this.#stop();
       if (failures > 0) await clock.sleep(backoffMs(BACKOFF, failures - 1, random), signal);
     }
   }
@@ -99,7 +142,7 @@ export class WatchStream {
       Watch,
       { signal, isIdempotent: true },
       (stream, endpoint) => {
-        this.#open = new OpenStream(stream, endpoint);
+        this.#open = new OpenStream(stream, endpoint, this.onTokenExpired);
         for (const subscriber of this.#subscribers) this.#open.add(subscriber);
       },
       (message) => this.#open?.onMessage(message),
@@ -127,7 +170,13 @@ class OpenStream {
   constructor(
     private readonly stream: ChannelStream,
     private readonly endpoint: string,
+    private readonly onTokenExpired: (refused: Subscriber) => void,
   ) {}
+
+  /** If the server rejects a stream that has worked, the cause is the oldest open request. */
+  get suspect(): Subscriber | null | undefined {
+    return this.#ids.size > 0 ? this.#creating[0]?.subscriber : undefined;
+  }
 
   add(subscriber: Subscriber): void {
     this.#waiting.add(subscriber);
@@ -160,8 +209,9 @@ class OpenStream {
       return this.#awaitingProgress.clear();
     }
     const subscriber = reply.created ? this.#onCreated(reply) : this.#byId.get(reply.watchId);
-    if (reply.canceled) subscriber?.fail(this.#cancellation(reply));
-    else subscriber?.onReply(reply, message.length);
+    if (!subscriber) return;
+    if (reply.canceled) this.#onCanceled(subscriber, reply);
+    else subscriber.onReply(reply, message.length);
   }
 
   /** Returns the watch that the reply belongs to, unless it has been removed. */
@@ -180,21 +230,24 @@ class OpenStream {
     return subscriber;
   }
 
-  /**
-   * Returns the error for a watch that the server has rejected or canceled.
-   * @throws ChannelError if the watch may succeed on a new stream
-   */
-  #cancellation({ compactRevision, cancelReason }: WatchResponse): ClientError {
+  /** @throws ChannelError if all watches need a new stream */
+  #onCanceled(subscriber: Subscriber, { compactRevision, cancelReason }: WatchResponse): void {
     if (compactRevision !== 0 || cancelReason === EtcdError.compacted) {
-      return new ClientError('CLIENT_COMPACTED', EtcdError.compacted, { compactRevision });
+      return subscriber.fail(
+        new ClientError('CLIENT_COMPACTED', EtcdError.compacted, { compactRevision }),
+      );
+    }
+    // Treat a cancellation without a reason as temporary, so that the watch is created again.
+    if (cancelReason === '') {
+      throw new ChannelError(Status.UNAVAILABLE, 'the server has canceled the watch');
     }
     const text = cancelReason.replace(/^rpc error: code = \w+ desc = /, '');
     const refusal = new ChannelError(Status.FAILED_PRECONDITION, text);
     const error = toClientError(refusal, this.endpoint);
-    if (text !== '' && !isTokenError(error) && !error.retryable) return error;
-    // A stream keeps the credentials with which it was opened, and these can become outdated.
-    const isTemporary = text === '' || this.hasResumedAll;
-    throw isTemporary ? new ChannelError(Status.ABORTED, text) : refusal;
+    if (isTokenError(error) && this.hasResumedAll) return this.onTokenExpired(subscriber);
+    // If the stream fails with a token error, the client logs in again.
+    if (isTokenError(error) || error.retryable) throw refusal;
+    subscriber.fail(error);
   }
 
   #createWaiting(): void {

@@ -7,8 +7,9 @@ import {
 } from '../rpc/generated/etcdserverpb.js';
 import { Event_EventType } from '../rpc/generated/mvccpb.js';
 import type { Input } from '../rpc/message.js';
+import { EtcdError } from '../rpc/status.js';
 import { NO_HEADER } from './calls.js';
-import { aborted } from './errors.js';
+import { aborted, ClientError } from './errors.js';
 import { keyOf } from './messages.js';
 import type {
   Bytes,
@@ -18,7 +19,7 @@ import type {
   WatchRequestOptions,
   WatchResponse,
 } from './types.js';
-import { ALL_WATCHES, type Subscriber, type WatchStream } from './watch-stream.js';
+import { ALL_WATCHES, type Subscriber, type Watches } from './watch-stream.js';
 
 /**
  * The limit on the total size of unread responses. If it is exceeded, the watcher leaves the
@@ -39,6 +40,8 @@ export class ResumingWatcher implements Watcher, Subscriber {
   readonly #over = new AbortController();
   readonly #changed = new Condition();
   #isPaused = false;
+  /** The revision at which the server has last created the watch. */
+  #createdAt = 0;
   /**
    * The first revision that has not been received yet. 0 means that the watch has not started, and
    * will start after the cluster's current revision.
@@ -53,7 +56,7 @@ export class ResumingWatcher implements Watcher, Subscriber {
 
   /** @param closed fires when the client is closed */
   constructor(
-    private readonly stream: WatchStream,
+    private readonly watches: Watches,
     closed: AbortSignal,
     key: Bytes,
     private readonly options: WatchRequestOptions,
@@ -81,16 +84,20 @@ export class ResumingWatcher implements Watcher, Subscriber {
     // Prevent an unhandled rejection. A caller that does not await `created` gets the same error
     // from the iteration.
     this.created.catch(() => undefined);
-    stream.add(this);
+    // etcd's gRPC proxy would never answer, which would keep all later watches from starting.
+    const end = keyOf(rangeEnd);
+    const isEmpty = end > '\0' && end <= keyOf(key);
+    if (isEmpty) this.fail(new ClientError('CLIENT_REJECTED', EtcdError.emptyWatchRange));
+    else watches.add(this);
     const removeListeners = onAnyAbort([closed, options.signal], () => this.close());
     onAbort(this.#over.signal, () => {
       removeListeners();
-      stream.remove(this);
+      watches.remove(this);
     });
   }
 
   requestProgress(): void {
-    this.stream.requestProgress(this);
+    this.watches.requestProgress(this);
   }
 
   /** Ends the iteration at once and discards unread responses. */
@@ -108,7 +115,7 @@ export class ResumingWatcher implements Watcher, Subscriber {
           this.#unreadBytes -= next.bytes;
           yield next.response;
         } else if (!signal.aborted) {
-          if (this.#isPaused) this.stream.add(this);
+          if (this.#isPaused) this.watches.add(this);
           this.#isPaused = false;
           await this.#changed.wait();
         } else if (signal.reason === null) {
@@ -124,6 +131,7 @@ export class ResumingWatcher implements Watcher, Subscriber {
 
   begin(): Input<WatchCreateRequest> {
     this.#partial = [];
+    this.#partialBytes = 0;
     return { ...this.#request, startRevision: this.#nextRevision };
   }
 
@@ -134,6 +142,7 @@ export class ResumingWatcher implements Watcher, Subscriber {
   onReply(reply: WatchReply, bytes: number): void {
     const { header = NO_HEADER, created } = reply;
     if (created) {
+      this.#createdAt = header.revision;
       this.#nextRevision ||= header.revision + 1;
       this.#onCreated(header.revision);
     } else if (reply.events.length > 0) {
@@ -174,6 +183,10 @@ export class ResumingWatcher implements Watcher, Subscriber {
     // Ignore the notification if a revision has arrived only in part, or if the member is behind
     // the revision that this watch has already reached.
     if (this.#partial.length > 0 || header.revision < this.#nextRevision - 1) return;
+    // In etcd, the creation of this watch can overtake the answer to another watch's request. Such
+    // an answer does not cover the events that this watch still has to receive.
+    const { revision } = header;
+    if (isRequested && this.#nextRevision <= revision && revision <= this.#createdAt) return;
     if (!isRequested) this.#nextRevision = header.revision + 1;
     if (isRequested || this.options.progressNotify) this.#deliver({ header, events: [] }, 0);
   }
@@ -184,6 +197,6 @@ export class ResumingWatcher implements Watcher, Subscriber {
     this.#changed.notifyAll();
     if (this.#unreadBytes <= MAX_UNREAD_BYTES) return;
     this.#isPaused = true;
-    this.stream.remove(this);
+    this.watches.remove(this);
   }
 }

@@ -14,6 +14,8 @@ interface Waiter {
 
 /** Limits the total weight of concurrent tasks. Further tasks wait, and enter in order. */
 export class Limiter {
+  /** The number of tasks that have left so far. */
+  departures = 0;
   readonly #waiters = new Fifo<Waiter>();
   readonly #deadlines: Deadlines;
   /** Negative if the last task that entered was heavier than the remaining capacity. */
@@ -22,6 +24,10 @@ export class Limiter {
   constructor(clock: Clock, capacity: number) {
     this.#deadlines = new Deadlines(clock);
     this.#free = capacity;
+  }
+
+  get hasWaiters(): boolean {
+    return this.#waiters.length > 0;
   }
 
   /** Enters if that is possible without waiting. A task that has entered must call `leave`. */
@@ -54,7 +60,13 @@ export class Limiter {
     });
   }
 
+  /** Lets all waiting calls of `enter` resolve to false. */
+  dismissWaiters(): void {
+    while (this.#waiters.first) this.#waiters.first.settle?.(false);
+  }
+
   leave(weight: number): void {
+    if (weight > 0) this.departures++;
     this.#free += weight;
     const waiters = this.#waiters;
     while (waiters.first && this.tryEnter(waiters.first.weight)) waiters.first.settle?.(true);

@@ -43,6 +43,7 @@ export const EtcdError = {
   memberNotFound: 'etcdserver: member not found',
   peerUrlsExist: 'etcdserver: Peer URLs already exists',
   emptyKey: 'etcdserver: key is not provided',
+  emptyWatchRange: 'mvcc: watcher range is empty',
   compacted: 'etcdserver: mvcc: required revision has been compacted',
   futureRevision: 'etcdserver: mvcc: required revision is a future revision',
   leaseNotFound: 'etcdserver: requested lease not found',

@@ -352,3 +352,26 @@ for (const [fault, answer] of [
     await within(2_000, client.get('k', {}, { waitForReady: true }));
   });
 }
+
+for (const endpoints of [1, 3]) {
+  test(`writes that hang at one member block no other call: ${endpoints} endpoint(s)`, async () => {
+    const reconnect = (onReplaced: () => void): void => {
+      members[0].answer = success;
+      onReplaced();
+    };
+    Object.assign(members[0], { reconnect, answer: silence });
+    client = new ClusterClient(members.slice(0, endpoints), { clock });
+    let written = 0;
+    for (let put = 0; put < 1_000; put++) void client.put('k', 'v').then(() => written++);
+    await clock.run(1_100);
+    assert.equal(written, 1_000 - 256);
+  });
+}
+
+test('logs in again at its only endpoint when the token has expired', async () => {
+  client = new ClusterClient([members[0]], { clock, auth: { username: 'alice', password: 'pw' } });
+  const tokens = issueTokens();
+  await within(0, client.put('a', ''));
+  tokens.latest = 7;
+  await within(100, client.put('a', ''));
+});

@@ -1,11 +1,12 @@
 import assert from 'node:assert/strict';
-import { getEventListeners } from 'node:events';
+import { getEventListeners, once } from 'node:events';
+import { type AddressInfo, createServer, type Socket } from 'node:net';
 import { test } from 'node:test';
 import { GrpcChannel } from '../../src/client/grpc-channel.js';
 import { ECHO, serveTest, STREAM } from '../http2/served.js';
 import { until } from '../until.js';
 
-const call = { path: STREAM, timeoutMs: Infinity };
+const call = { path: STREAM, timeoutMs: Infinity, isBlocking: true };
 const listener = { onMessage: () => undefined, onEnd: () => undefined };
 
 test('a stream that is cancelled, at once or later, does not stay open on the server', async (t) => {
@@ -39,4 +40,18 @@ test('adds only one listener to a signal that many calls share', async (t) => {
   assert.equal(getEventListeners(signal, 'abort').length, 1);
   await Promise.all(echoes);
   assert.equal(getEventListeners(signal, 'abort').length, 1);
+});
+
+test('close() ends the sockets that wait for the handshake of a frozen member', async (t) => {
+  const sockets: Socket[] = [];
+  const server = createServer((socket) =>
+    sockets.push(socket.resume().on('error', () => socket.destroy())),
+  );
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  t.after(() => server.close());
+  const channel = new GrpcChannel(`https://127.0.0.1:${(server.address() as AddressInfo).port}`);
+  channel.reconnect(() => assert.fail('it has connected'));
+  await until('it has dialed again', () => sockets.length >= 2);
+  channel.close();
+  await until('all sockets are closed', () => sockets.every(({ destroyed }) => destroyed));
 });

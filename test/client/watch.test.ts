@@ -271,7 +271,7 @@ test('a watch that is rejected, or closed before it is created, does not affect 
   assert.deepEqual(reader.told, ['6:a']);
 });
 
-test('opens a new stream when the token of the old one has expired', async () => {
+test('only new watches move to a new stream when the token of the old one has expired', async () => {
   const { reader, stream } = await watching();
   stream.reply(created(1, 5));
   const later = client.watch('later');
@@ -282,7 +282,7 @@ test('opens a new stream when the token of the old one has expired', async () =>
   });
   await clock.run(0);
   other.newest.reply(created(1, 6));
-  other.newest.reply(created(2, 6));
+  assert.equal(stream.isCanceled, false);
   assert.equal(await later.created, 6);
   assert.equal(reader.isOver, false);
 });
@@ -302,4 +302,25 @@ test('returns a requested progress notification, and ignores outdated ones', asy
   stream.break();
   await clock.run(0);
   assert.equal(startOf(other.newest), 6);
+});
+
+test('ignores progress that may have been reported before the watch was created', async () => {
+  const { reader, stream } = await watching({ startRevision: 3 });
+  stream.reply(created(1, 5));
+  reader.watch.requestProgress();
+  stream.reply({ header: { revision: 5 }, watch_id: -1 });
+  stream.reply({ header: { revision: 5 }, watch_id: 1, events: events('4:a') });
+  await clock.run(0);
+  assert.deepEqual(reader.told, ['4:a']);
+});
+
+test('a watch that breaks the stream, or has an empty range, does not end the others', async () => {
+  const { reader, stream } = await watching();
+  stream.reply(created(1, 5));
+  await assert.rejects(client.watch('z', { rangeEnd: 'a' }).created, /range is empty/);
+  const huge = client.watch('huge');
+  stream.break(8, 'grpc: received message larger than max');
+  await assert.rejects(huge.created, { code: 'CLIENT_REJECTED' });
+  await clock.run(0);
+  assert.deepEqual([reader.isOver, startOf(other.newest)], [false, 6]);
 });

@@ -38,7 +38,6 @@ export const FRAGILE: Cases = {
 
 /** A stream can be cancelled only by a reset, and a timeout can look like a failed member. */
 export const INTERRUPTED: Cases = {
-  'a cancelled renewal': ({ client }) => cancel((signal) => client.leaseKeepAlive(1n, { signal })),
   'a cancelled stream': ({ client, name }) =>
     cancel((signal) =>
       client.receive(ElectionService.Observe, { name: keyOf(name) }, nothing, { signal }),
@@ -81,6 +80,7 @@ export const CALLS: Cases = {
     await registration.update('b', { signal });
   },
   status: ({ coordinator, signal }) => coordinator.status({ signal }),
+  'a cancelled renewal': ({ client }) => cancel((signal) => client.leaseKeepAlive(1n, { signal })),
   'a cancelled put': ({ coordinator, name }) =>
     cancel((signal) => coordinator.put(name, '', { signal })),
 };

@@ -20,7 +20,7 @@ const GAUGES = [
   'etcd_debugging_mvcc_watch_stream_total',
 ];
 
-export interface Scene {
+interface Scene {
   readonly coordinator: Coordinator;
   readonly client: RemoteClient;
   /** A name that no concurrent caller uses. */

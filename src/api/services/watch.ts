@@ -78,7 +78,7 @@ const NO_WATCH = -1n;
 const EMPTY_KEY = '\0';
 
 const REFUSALS = {
-  emptyRange: 'mvcc: watcher range is empty',
+  emptyRange: EtcdError.emptyWatchRange,
   duplicateId: 'mvcc: duplicate watch ID provided on the WatchStream',
   compacted: EtcdError.compacted,
   memory: 'etcdserver: too many watches; the memory budget for clients is exhausted',

@@ -109,6 +109,8 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
   #incoming: Content<T> | null = new Content();
   #revision = 0;
   #isComparing = false;
+  /** The revision to which `#compare` has last advanced the map. */
+  #comparedRevision = 0;
   #watcher: Watcher | null = null;
   /** The map has every write that was acknowledged before this time. */
   #confirmedAt: number;
@@ -303,7 +305,8 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
     if (read === undefined || this.#revision !== before) return;
     // `count` includes the keys that `minModRevision` has filtered out.
     if (read.kvs.length > 0 || read.count !== this.size + this.unreadable.size) return;
-    this.#revision = Math.max(before, read.header.revision);
+    this.#comparedRevision = read.header.revision;
+    this.#revision = Math.max(before, this.#comparedRevision);
     this.#changed.notifyAll();
   }
 
@@ -358,6 +361,7 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
     this.#content = after;
     this.#incoming = null;
     this.#revision = revision;
+    this.#comparedRevision = 0;
     for (const [key, error] of after.unreadable) this.#onUnreadable(error, key);
     this.#notify(events);
   }
@@ -371,7 +375,7 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
     const events: ChangeEvent<T>[] = [];
     for (const { type, kv } of raw) {
       // `#compare` can overtake the events of a key that was created and deleted again.
-      if (kv.modRevision <= this.#revision) continue;
+      if (kv.modRevision <= this.#comparedRevision) continue;
       const key = kv.key.toString();
       const deletion = { type: 'delete', key, revision: kv.modRevision } as const;
       if (type === 'delete') {
