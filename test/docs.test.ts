@@ -9,6 +9,7 @@ import { KvError, type KvErrorCode } from '../src/kv/errors.js';
 import { MemberError, type MemberErrorCode } from '../src/member/errors.js';
 import { Status } from '../src/rpc/status.js';
 import { numbersWithoutSource, wrongNumbers } from './docs-numbers.js';
+import { LIMITS } from './simulation/self-managed/limits.js';
 
 const root = resolve(dirname(fileURLToPath(import.meta.url)), '..');
 
@@ -226,6 +227,15 @@ test('pages that code and configuration name exist', () => {
         .map((page) => `${relative(root, file)}: ${page}`),
     );
   assert.deepEqual(missing, []);
+});
+
+test('the lifecycle page lists each limit that the simulator accepts', () => {
+  const [, section = ''] = read(join(root, 'docs/design/lifecycle.md')).split('## Limits');
+  const text = section.replace(/\s+/g, ' ');
+  assert.deepEqual(
+    Object.values(LIMITS).filter((quote) => !text.includes(quote)),
+    [],
+  );
 });
 
 test('decisions are listed under their number', () => {

@@ -254,6 +254,7 @@ export class Clusters {
         );
       }
     }
+    if (remaining.length > 0) this.world.accept('discovery has hidden a cluster');
     assertInvariant(
       remaining.length > 0 || cluster.firstRevision > earlier.oracle.model.revision,
       'rising revisions',

@@ -27,6 +27,9 @@ interface Write {
   isSuperseded?: boolean;
 }
 
+/** Ends a run at a known limit, after which the checks cannot tell the environments apart. */
+export class MixedEnvironments extends Error {}
+
 /**
  * The writes of the clients, and what must hold for them after an operator's mistake. The checks of
  * consensus do not apply, because they assume that a disk never forgets.
@@ -42,6 +45,8 @@ export class Ledger {
   readonly clonedMs = new Map<string, number>();
   /** The machines that were rolled back, and the clones. */
   readonly outdated = new Set<Replica>();
+  /** The environments in which a clone has restarted as `onStart` describes. */
+  readonly #unguarded = new Set<string>();
 
   constructor(private readonly world: World) {}
 
@@ -53,9 +58,25 @@ export class Ledger {
 
   /** Call it when another leader has superseded an outdated machine that has served. */
   onSuperseded(): void {
+    this.world.accept('an outdated disk has served');
     for (const write of this.#writes.values()) {
       if (this.outdated.has(write.replica)) write.isSuperseded = true;
     }
+  }
+
+  /** Notes a clone that restarts after it has added members, while its original is down. */
+  onStart({ environment }: Replica, member: Member): void {
+    if (environment === 'production') return;
+    const { replicas, addresses } = this.world;
+    const hasAdded = member.knownMembers
+      .peerAddresses()
+      .some(({ peerURLs }) =>
+        peerURLs.some((url) => addresses.at(url)?.environment === environment),
+      );
+    const isOriginalUp = replicas.some(
+      (one) => one.environment === 'production' && one.serving?.memberId === member.memberId,
+    );
+    if (hasAdded && !isOriginalUp) this.#unguarded.add(environment);
   }
 
   /** Whether a member has acknowledged a write in production since the last mistake. */
@@ -95,6 +116,10 @@ export class Ledger {
     const foreign = keys
       .map((key) => this.#writes.get(key)!)
       .find((write) => write.environment !== environment && write.sentMs > clonedMs);
+    if (foreign && [environment, foreign.environment].some((one) => this.#unguarded.has(one))) {
+      this.world.accept('a clone has reached production after adding members');
+      throw new MixedEnvironments();
+    }
     const text = `${name} in ${environment} has ${foreign?.key} of ${foreign?.environment}`;
     assertInvariant(foreign === undefined, 'separate environments', text);
 
@@ -131,11 +156,12 @@ export class Ledger {
       assertInvariant(other === undefined, 'health', text);
       // A repair may lose the writes of the cluster that it replaces.
       const { ancestors } = one.member.identity.timeline;
-      const lost = acknowledged
+      const missing = acknowledged
         .filter((write) => write.environment === environment && !write.isSuperseded)
-        .filter(({ by }) => !ancestors.includes(by!.identity.timeline.id))
-        .find(({ key }) => !one.keys.includes(key));
+        .filter(({ key }) => !one.keys.includes(key));
+      const lost = missing.find(({ by }) => !ancestors.includes(by!.identity.timeline.id));
       assertInvariant(!lost, 'no silent loss', `${name} lacks ${lost?.key} and is healthy`);
+      if (missing.length > 0) world.accept('a repair has set writes aside');
     }
     const stored = this.#onDisks(() => DATABASES);
     const kept = [...this.#spared, ...this.#acknowledged().map(({ key }) => key)];

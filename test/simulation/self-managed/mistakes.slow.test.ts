@@ -8,9 +8,10 @@ import { mutateDiscovery, type WorldOptions } from './world.js';
 const SEEDS = 30;
 /**
  * In the first two, a clone called members of production at URLs from its log or its member list.
- * In the other two, an outdated disk serves for a moment, and is then superseded.
+ * In the next two, an outdated disk serves for a moment, and is then superseded. In the last, a
+ * clone reaches production after it has added a member.
  */
-const PAST_FAILURES = [1789, 2256, 341145437, 341146912];
+const PAST_FAILURES = [1789, 2256, 341145437, 341146912, 820087723];
 
 test(`${SEEDS} seeds with operators' mistakes lose and hide nothing`, async (t) => {
   for (const seed of [...Array(SEEDS).keys(), ...PAST_FAILURES]) {

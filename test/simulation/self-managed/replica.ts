@@ -57,6 +57,8 @@ export class Replica extends Machine {
   readonly backups: readonly Backup[];
   /** The ids of the clusters with entries that it has waited for, since it has its disk. */
   readonly seenClusters = new Set<bigint>();
+  /** The ids of such clusters that have answered its process since it last began to wait. */
+  readonly #answered = new Set<bigint>();
   /** The member that its data directory belongs to. */
   process: MemberProcess | null = null;
   /** Null while its peer port is closed. */
@@ -197,6 +199,7 @@ export class Replica extends Machine {
   forgetCluster(): void {
     this.volume.files.delete(SEEN_CLUSTER_FILE);
     this.seenClusters.clear();
+    this.#answered.clear();
   }
 
   override pause(): void {
@@ -223,7 +226,7 @@ export class Replica extends Machine {
 
   #ports(onFailure: (error: Error) => void): LifecyclePorts<Member> {
     const { name, zone } = this;
-    const answered = new Set<bigint>();
+    this.#answered.clear();
     let advertised = '';
     return {
       settings: {
@@ -239,11 +242,11 @@ export class Replica extends Machine {
       wallClock: () => EPOCH_MS + this.world.scheduler.nowMs,
       random: this.#random,
       logger: this.#logger,
-      network: this.#network(() => advertised, answered),
+      network: this.#network(() => advertised),
       waiting: {
         report: async () => {
-          if (this.process === null) for (const id of answered) this.seenClusters.add(id);
-          answered.clear();
+          if (this.process === null) for (const id of this.#answered) this.seenClusters.add(id);
+          this.#answered.clear();
         },
         openPeerPort: async (describe) => {
           this.handler = { describe, admit: () => Promise.reject(new Error('it is no member')) };
@@ -259,15 +262,16 @@ export class Replica extends Machine {
     };
   }
 
-  /** @param answered gets the IDs of the clusters with entries that answer while it has no data */
-  #network(advertised: () => string, answered: Set<bigint>): Network {
+  #network(advertised: () => string): Network {
     const { addresses, profile } = this.world;
     const listed = async () =>
       this.#initialCluster.flatMap(({ peerURLs }) => peerURLs).filter((url) => url !== this.url);
     const describe = async (url: string, timeoutMs?: number) => {
       const answer = await addresses.describe(this, url, timeoutMs);
       const { cluster } = answer;
-      if (!this.process && cluster && isEstablished(cluster)) answered.add(cluster.clusterId);
+      if (!this.process && cluster && isEstablished(cluster)) {
+        this.#answered.add(cluster.clusterId);
+      }
       return answer;
     };
     const discover = profile.isStatic ? listed : () => addresses.discover(this);

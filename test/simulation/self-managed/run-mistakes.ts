@@ -7,7 +7,7 @@ import { override } from '../inspect.js';
 import { assertInvariant } from '../violation.js';
 import { request } from './clients.js';
 import { FAULTS, ReplicaStrike } from './faults.js';
-import { Ledger } from './ledger.js';
+import { Ledger, MixedEnvironments } from './ledger.js';
 import { calm, type Profile } from './profile.js';
 import type { Replica } from './replica.js';
 import { mutateDiscovery, type Ports, World, type WorldOptions } from './world.js';
@@ -94,6 +94,7 @@ const MISTAKES = {
 } satisfies Record<string, (operator: Operator) => void | Promise<void>>;
 
 export type Mistake = keyof typeof MISTAKES;
+type MistakesOptions = WorldOptions & { readonly mistakes?: readonly Mistake[] };
 
 /** Without discovery, a member cannot follow another one to a new address. */
 const STATIC_MISTAKES: readonly Mistake[] = [
@@ -124,9 +125,15 @@ function drawMistakesProfile(random: SeededRandom): Profile {
  *
  * @throws InvariantViolation
  */
-export async function runMistakesSeed(
-  options: WorldOptions & { readonly mistakes?: readonly Mistake[] },
-): Promise<void> {
+export async function runMistakesSeed(options: MistakesOptions): Promise<void> {
+  try {
+    await makeMistakes(options);
+  } catch (error) {
+    if (!(error instanceof MixedEnvironments)) throw error;
+  }
+}
+
+async function makeMistakes(options: MistakesOptions): Promise<void> {
   const own: WorldOptions = {
     ...options,
     checksConsensus: false,
@@ -134,6 +141,8 @@ export async function runMistakesSeed(
       checkingSetAside(world, options.mutatePorts?.(ports, replica) ?? ports, replica),
     mutate(member) {
       options.mutate?.(member);
+      const replica = world.replicas.find(({ name }) => name === member.options.name)!;
+      ledger.onStart(replica, member);
       member.onRestored(() => ledger.onMistake(true));
       override(member, 'leave', (leave) => (reason) => {
         world.guard(() => checkStop(member, reason));
@@ -158,10 +167,11 @@ export async function runMistakesSeed(
     );
     const isSuperseded = code === 'MEMBER_DATA_COPIED' && isOutdated && hasOtherLeader;
     if (isServing && isSuperseded) return ledger.onSuperseded();
-    // Nothing distinguishes a clone in the same environment from its original.
-    const isExcused = isAskedFor || made.includes('clone in production');
+    if (!isServing || isAskedFor) return;
     const text = `${member.options.name} has served, and stops: ${message}`;
-    assertInvariant(!isServing || isExcused, 'serving majority', text);
+    // Nothing distinguishes a clone in the same environment from its original.
+    assertInvariant(made.includes('clone in production'), 'serving majority', text);
+    world.accept('a clone with the same --join has stopped a member');
   };
   world.isExpected = (replica, error) => {
     if (!(error instanceof RaftkvError)) return false;

@@ -1,9 +1,10 @@
 import { Member } from '../../../src/member/member.js';
+import { judge } from '../../../src/member/status/verdict.js';
 import { assertInvariant } from '../violation.js';
-import { runClient, writeAndRead } from './clients.js';
+import { request, runClient, writeAndRead } from './clients.js';
 import type { BootstrappedCluster } from './clusters.js';
 import { runDeploys } from './deploys.js';
-import { startFaults } from './faults.js';
+import { setVoters, startFaults } from './faults.js';
 import { runOutage } from './outage.js';
 import type { Replica } from './replica.js';
 import { World, type WorldOptions } from './world.js';
@@ -48,7 +49,8 @@ export async function runSelfManagedSeed(options: WorldOptions): Promise<void> {
   if (await recovers(world)) {
     world.count('end: all voters');
   } else if (clusters.withData.length > 1) {
-    world.count('end: discovery has hidden a cluster');
+    world.accept('discovery has hidden a cluster');
+    world.count('end: several clusters');
   } else {
     const hasFaults = Object.keys(profile.faults).length > 0;
     assertInvariant(
@@ -67,8 +69,8 @@ export async function runSelfManagedSeed(options: WorldOptions): Promise<void> {
  */
 export async function recovers(world: World): Promise<boolean> {
   const { scheduler, clusters, profile } = world;
-  const deadlineMs =
-    scheduler.nowMs + RECOVERY_MS + ZONE_WAIT_TIMEOUTS * profile.raft.electionTimeoutMs;
+  let deadlineMs = scheduler.nowMs + RECOVERY_MS;
+  const zoneDeadlineMs = deadlineMs + ZONE_WAIT_TIMEOUTS * profile.raft.electionTimeoutMs;
   const quietMs = QUIET_TIMEOUTS * profile.raft.electionTimeoutMs;
   const served = new Set<Replica>();
   let [changes, changedMs] = [0, scheduler.nowMs];
@@ -90,6 +92,11 @@ export async function recovers(world: World): Promise<boolean> {
         void writeAndRead(world, replica).then((isServed) => isServed && served.add(replica));
       }
     }
+    if (hasKeptTooFewVoters(world)) followAdviceOfStatus(world);
+    if (scheduler.nowMs >= deadlineMs && cluster && mayWaitForZone(world, cluster)) {
+      world.count('recovery: waited for a zone');
+      deadlineMs = zoneDeadlineMs;
+    }
     assertInvariant(
       scheduler.nowMs < deadlineMs,
       'all voters',
@@ -99,23 +106,50 @@ export async function recovers(world: World): Promise<boolean> {
   }
 }
 
+/** Whether a voter is lost, and its successor could be in the zone of another voter. */
+function mayWaitForZone({ replicas }: World, { configuration }: BootstrappedCluster): boolean {
+  const isLost = (id: bigint) => !replicas.some(({ process }) => process?.id === id);
+  const zones = replicas.map(({ zone }) => zone).filter((zone) => zone !== '');
+  return configuration.voters.some(isLost) && new Set(zones).size < zones.length;
+}
+
+function settingsOf({ leader }: World) {
+  return leader?.serving && Member.inspect(leader.serving).context.kv().settings;
+}
+
+/**
+ * If the options differ when a cluster records its first setting, it keeps its present number of
+ * voters. That number is too low if initial members were lost before they had started.
+ */
+function hasKeptTooFewVoters(world: World): boolean {
+  const { misconfigured, askedVoters, profile } = world;
+  const { voters = 0, agreedVotersOption } = settingsOf(world) ?? {};
+  if (misconfigured === null || voters === 0 || askedVoters.has(voters)) return false;
+  return (
+    voters !== misconfigured.voters && voters === agreedVotersOption && voters < profile.voters
+  );
+}
+
+/** An operator corrects the number of voters, but only if `raftkv status` warns of it. */
+function followAdviceOfStatus(world: World): void {
+  const leader = world.leader!;
+  void request(world, leader, async (member) => {
+    const { findings } = judge(await member.reporter.describeMembers(), member.voterCount);
+    if (!findings.some(({ code }) => code === 'VOTERS_OPTION')) return;
+    world.accept('a new cluster has kept too few voters');
+    setVoters(world, leader, world.votersOption);
+  });
+}
+
 /** Null if the right number of voters runs, and no swap would spread them better over the zones. */
 function flawOfVoters(world: World, { configuration }: BootstrappedCluster): string | null {
-  const { replicas, leader, askedVoters, misconfigured, profile } = world;
+  const { replicas, askedVoters, misconfigured, profile } = world;
   const { voters, outgoingVoters } = configuration;
-  const settings = leader?.serving && Member.inspect(leader.serving).context.kv().settings;
-  const wanted = profile.isStatic ? profile.voters : (settings?.voters ?? 0);
+  const wanted = profile.isStatic ? profile.voters : (settingsOf(world)?.voters ?? 0);
   // A cluster with one member treats the option of that member as the option of all members.
   const isAskedFor =
     askedVoters.has(wanted) || (askedVoters.has(1) && wanted === misconfigured?.voters);
-  // If the options differ when a cluster records its first setting, it keeps its present number of
-  // voters. That number is too low if initial members were lost before they had started.
-  const isKept =
-    misconfigured !== null &&
-    wanted !== misconfigured.voters &&
-    wanted === settings?.agreedVotersOption &&
-    wanted < profile.voters;
-  if (!isAskedFor && !isKept) {
+  if (!isAskedFor) {
     return `the cluster wants ${wanted} voters, and nobody has asked for that`;
   }
   if (outgoingVoters) return 'a membership change is in progress';

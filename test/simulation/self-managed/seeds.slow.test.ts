@@ -32,8 +32,37 @@ test(`${SEEDS} seeds with replicas that come and go violate no invariant`, async
   );
 });
 
-test('a new cluster that has lost voters keeps their number while the options differ', () =>
-  runSelfManagedSeed({ seed: 397 }));
+test('status warns of a new cluster that has kept too few voters, and its advice helps', async () => {
+  const world = new World({ seed: 1, profile: { ...calm, voters: 5 } });
+  const replicas = world.add(5);
+  world.misconfigured = { replica: replicas[0]!, voters: 1 };
+  await world.until('a bootstrap', () => replicas.every(({ process }) => process));
+  const lost = replicas.slice(3);
+  const id = lost[0]!.process!.id;
+  for (const replica of lost) world.delete(replica);
+  await world.pass(10_000);
+  const { cluster, member } = world.leader!.process!;
+  cluster.removedByHand.add(id);
+  await world.finish('the removal', member!.membership.change({ kind: 'remove', id }));
+  await world.pass(3_000);
+  world.add(2);
+  assert.ok(await recovers(world));
+  assert.deepEqual([...world.accepted], ['a new cluster has kept too few voters']);
+  assert.equal(world.leader?.serving?.consensus.configuration.voters.length, 5);
+});
+
+test('a replica may bootstrap if its cluster was declared lost while it asked to join', () =>
+  runSelfManagedSeed({ seed: 2900000231 }));
+
+test('without zones, a recovery may not take as long as the wait for a zone', async () => {
+  const world = new World({ seed: 1, profile: calm });
+  const [slow] = world.add(3);
+  assert.ok(await recovers(world));
+  slow!.crash();
+  slow!.bootAfter(90_000);
+  await assert.rejects(recovers(world), { invariant: 'all voters' });
+});
+
 test('a recovery may take as long as the leader waits for a voter in the right zone', async () => {
   const world = new World({ seed: 1, profile: calm });
   for (const [place, replica] of world.add(4).entries()) replica.zone = 'cabb'.charAt(place);

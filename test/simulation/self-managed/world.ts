@@ -9,6 +9,7 @@ import { type RunOptions, Timeline } from '../timeline.js';
 import { Addresses } from './addresses.js';
 import { Clusters, MemberProcess } from './clusters.js';
 import { ObservedLinks } from './conditions.js';
+import type { Limit } from './limits.js';
 import { drawProfile, type Profile } from './profile.js';
 import { Replica } from './replica.js';
 
@@ -58,6 +59,8 @@ export class World extends Timeline {
   onCounted: (what: string) => void = () => undefined;
   /** Whether a process may fail with this error. It is then started again. */
   isExpected: (replica: Replica, error: Error) => boolean = () => false;
+  /** The known limits that this run has met. */
+  readonly accepted = new Set<Limit>();
   /** Positions in the network that no replica has. */
   readonly #freeIndexes = Array.from({ length: MAX_REPLICAS }, (_, index) => index);
   #created = 0;
@@ -103,6 +106,14 @@ export class World extends Timeline {
   override count(what: string): void {
     super.count(what);
     this.onCounted(what);
+  }
+
+  /** Records that a check has made an exception. Each limit counts once in a run. */
+  accept(limit: Limit): void {
+    if (this.accepted.has(limit)) return;
+    this.accepted.add(limit);
+    this.scheduler.note(`accepted limit: ${limit}`);
+    this.count(`accepted limit: ${limit}`);
   }
 
   /** The replicas that are not about to be deleted. */
