@@ -1,6 +1,6 @@
 import { formatId } from '../lib/ids.js';
 import { compactIfDue } from './compaction.js';
-import { reachesQuorum, STALLED_AFTER } from './health.js';
+import { appendEmptyEntry, reachesQuorum, STALLED_AFTER } from './health.js';
 import { completeJointChange, dropRemovedPeers, stepDownIfRemoved } from './membership.js';
 import type { LogEntry, MemberId } from './messages.js';
 import { appendWaiting } from './proposals.js';
@@ -107,9 +107,9 @@ async function checkLeaderProcess(raft: Raft, leader: MemberId): Promise<void> {
 export async function runHeartbeat(raft: Raft): Promise<void> {
   const { clock } = raft.ports;
   // How long the local disk has made no progress. The time counts only while this disk lacks
-  // entries that are already committed, which shows that other members have faster disks. If all
-  // disks are slow, transferring leadership would not help.
+  // entries that are already committed.
   let diskWaitMs = 0;
+  const probe = new PeerDiskProbe(raft);
   while (!raft.stopped) {
     const asleepSince = clock.now();
     const busyBefore = clock.busyMs?.() ?? 0;
@@ -121,11 +121,36 @@ export async function runHeartbeat(raft: Raft): Promise<void> {
     const wasSuspended = asleepMs > raft.options.electionTimeoutMs / 2;
     if (!wasBehind || raft.disk.savedIndex !== savedIndex) diskWaitMs = 0;
     else if (!wasSuspended) diskWaitMs += asleepMs - BUSY_DISCOUNT * busyMs;
-    if (!raft.stopped) raft.guard(() => checkHeartbeats(raft, wasSuspended, diskWaitMs));
+    if (!raft.stopped)
+      raft.guard(() => checkHeartbeats(raft, wasSuspended, probe.shouldTransfer(diskWaitMs)));
   }
 }
 
-function checkHeartbeats(raft: Raft, wasSuspended: boolean, diskWaitMs: number): void {
+/**
+ * Tests the peers' disks with an empty entry while the leader's disk stalls. Earlier commits prove
+ * nothing, because equally slow disks finish at different times. If the peers need more than an
+ * election timeout to store an entry, they could not elect a new leader either.
+ */
+class PeerDiskProbe {
+  #index = Infinity;
+  #expiresAt = -Infinity;
+
+  constructor(private readonly raft: Raft) {}
+
+  shouldTransfer(diskWaitMs: number): boolean {
+    const { raft } = this;
+    const stalledMs = STALLED_AFTER * raft.options.electionTimeoutMs;
+    if (diskWaitMs < stalledMs / 2) return false;
+    const now = raft.ports.clock.now();
+    if (now >= this.#expiresAt) {
+      this.#index = appendEmptyEntry(raft) ?? Infinity;
+      this.#expiresAt = now + raft.options.electionTimeoutMs;
+    }
+    return diskWaitMs >= stalledMs && raft.commitIndex >= this.#index;
+  }
+}
+
+function checkHeartbeats(raft: Raft, wasSuspended: boolean, isDiskStalled: boolean): void {
   const now = raft.ports.clock.now();
   raft.waiting.expire(now);
   if (!raft.waiting.isEmpty) raft.scheduleTurn();
@@ -147,9 +172,7 @@ function checkHeartbeats(raft: Raft, wasSuspended: boolean, diskWaitMs: number):
   completeJointChange(raft); // the transfer may have delayed it
   dropRemovedPeers(raft);
   compactIfDue(raft); // a slow peer may have caught up, so the log can drop the entries kept for it
-  if (diskWaitMs >= STALLED_AFTER * raft.options.electionTimeoutMs) {
-    transferToBestPeer(raft, 'its disk does not respond');
-  }
+  if (isDiskStalled) transferToBestPeer(raft, 'its disk does not respond');
   if (raft.neededSnapshot !== null) transferToBestPeer(raft, 'its data is damaged');
   const { heartbeatIntervalMs, pollIntervalMs } = raft.options;
   for (const [peer, progress] of raft.progress) {
