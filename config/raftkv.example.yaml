@@ -88,7 +88,7 @@
 # snapshot-count: 10000
 
 # Number of applied entries to keep in memory so that a follower that is down can later catch up without a snapshot.
-# snapshot-catchup-entries: 5000
+# snapshot-catchup-entries: 100000
 
 # Disable fsync. Use it only for tests, because a crash of the machine then loses acknowledged writes and votes.
 # unsafe-no-fsync: false

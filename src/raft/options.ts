@@ -47,7 +47,7 @@ export const defaultRaftOptions: RaftOptions = {
   pollIntervalMs: 20,
   preVote: true,
   snapshotCount: 10_000,
-  snapshotCatchupEntries: 5_000,
+  snapshotCatchupEntries: 100_000,
   maxLogBytes: 32 * 1024 * 1024,
   maxAppendBytes: 1024 * 1024,
   maxUncommittedBytes: 64 * 1024 * 1024,

@@ -27,6 +27,9 @@ export interface Timing {
 
 const CONTENDERS = 64;
 const RETRY_MS = 20;
+const RESTART_RATE = 5000;
+const RESTART_CONCURRENCY = 500;
+const DOWN_MS = 6000;
 /** V8 begins to return memory that it no longer needs after about half a minute. */
 const REST_MS = 60_000;
 
@@ -77,6 +80,18 @@ export async function measureFullLoad(
     const sendFirst = (cluster: Cluster) => run(cluster, name, 'c1m1', { calls: 1000 });
     if (!isWanted(row)) continue;
     await withKey((runners) => measureLoad(runners, row, { turns: 1, turnMs: 0 }, sendFirst));
+  }
+  for (const perSecond of [RESTART_RATE, Infinity]) {
+    const load = perSecond === Infinity ? 'full load' : `${perSecond} requests/s`;
+    const row = `restart of a follower at ${load}`;
+    if (!isWanted(row)) continue;
+    await withKey(async (runners) => {
+      for (const { contestant, cluster } of runners) {
+        const { ms, missedPuts } = await restartFollower(cluster, perSecond);
+        contestant.report(`${row}, ms`, ms);
+        contestant.report(`${row}, missed puts`, missedPuts);
+      }
+    });
   }
   if (isWanted('memory')) await withKey(measureMemory);
 }
@@ -188,4 +203,38 @@ async function killLeader(cluster: Cluster): Promise<number> {
   leader.start();
   await cluster.ready();
   return acknowledgedAt[0]! - killedAt;
+}
+
+/**
+ * Stops a follower for a while, as the other members serve puts and gets in equal parts. Returns
+ * the time from its start until it answers a linearizable read.
+ */
+async function restartFollower(cluster: Cluster, perSecond: number) {
+  await run(cluster, 'put', 'c10m100', { calls: 100_000 });
+  const follower = (await cluster.followers())[0]!;
+  const others = cluster.members.filter((member) => member !== follower);
+  const connections = await Promise.all(others.map(connectTo));
+  const pairMs = (2 * 1000 * RESTART_CONCURRENCY) / perSecond;
+  let puts = 0;
+  let isOver = false;
+  await follower.terminate();
+  const loops = Array.from({ length: RESTART_CONCURRENCY }, async (_, index) => {
+    const connection = connections[index % connections.length]!;
+    while (!isOver) {
+      const pause = sleep(pairMs);
+      await send(connection, WORKLOADS['put, random keys']);
+      puts++;
+      await send(connection, WORKLOADS.range);
+      await pause;
+    }
+  });
+  await sleep(DOWN_MS);
+  const [startedAt, missedPuts] = [performance.now(), puts];
+  follower.start();
+  await cluster.memberReady(follower);
+  const ms = performance.now() - startedAt;
+  isOver = true;
+  await Promise.all(loops);
+  for (const connection of connections) connection.close();
+  return { ms, missedPuts };
 }

@@ -19,7 +19,7 @@ Loads a cluster of three members on this machine and one of etcd, if it is insta
 
   --rounds N       rounds with new clusters, 7 minutes each (default 3)
   --quick          one round of short loads
-  --only TEXT      only rows that begin with this: put, range, serializable, memory, locks, failover; may be repeated
+  --only TEXT      only rows that begin with this: put, range, serializable, memory, locks, failover, restart; may be repeated
   --alone          measure only raftkv
   --baseline DIR   compare with the build in another working tree instead of etcd
   --secret         compare members that have a peer secret with members that have none, instead of etcd

@@ -73,7 +73,7 @@ test('flags override the environment, which overrides the file, which overrides 
     config;
   assert.deepEqual(
     [name, heartbeatIntervalMs, electionTimeoutMs, snapshotCount, snapshotCatchupEntries],
-    ['from-flag', 30, 400, 7, 5000],
+    ['from-flag', 30, 400, 7, 100_000],
   );
   assert.equal((await load([], environment)).config.name, 'ours');
   assert.deepEqual(etcdVariables(await gatherOptions([], environment)), [

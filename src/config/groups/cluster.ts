@@ -187,7 +187,7 @@ export const consensus = {
   },
   snapshotCatchupEntries: {
     kind: wholeNumber(0, UINT32),
-    defaultText: '5000',
+    defaultText: '100000',
     help:
       'Number of applied entries to keep in memory so that a follower that is down ' +
       'can later catch up without a snapshot.',
