@@ -52,6 +52,7 @@ const NIGHTLY = [
   'cluster/waiting-replicas.slow.test.ts',
   'bench',
   'embed/descriptors.slow.test.ts',
+  'api/memory-of-calls.slow.test.ts',
   'coordination/once.slow.test.ts',
   'cluster/replace.slow.test.ts',
 ];

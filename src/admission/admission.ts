@@ -8,7 +8,7 @@ import type { Task, TurnScheduler } from './turn-scheduler.js';
  * request weighs 1.
  */
 export const MAX_WEIGHT = 16_000;
-/** The maximum weight that may be queued ahead of a new request. */
+/** The maximum weight queued ahead of a new request, while load is shed or memory is short. */
 const MAX_BACKLOG = 3 * MAX_WEIGHT;
 
 /**
@@ -45,8 +45,8 @@ const MIN_WINDOW = 64;
  */
 const RESERVE_FACTOR = 4 / 3;
 /**
- * For this long after a refusal, the member sheds load: it may also refuse requests that could
- * still meet their deadline.
+ * For this long after a refusal, the member sheds load: it may also refuse similar requests
+ * that could still meet their deadline.
  */
 const SHEDDING_MS = 1_000;
 /**
@@ -67,12 +67,36 @@ const QUIET_REQUESTS = 4;
 const REPORT_MS = 30_000;
 
 /**
- * The properties of a call that admission control uses. The member's own calls have no budget, and
- * never wait.
+ * The properties of a call that admission control uses. The member's own calls never wait.
  */
 interface AdmittedCall {
-  readonly budget?: { readonly owner: Owner; readonly isCancelled: boolean };
+  readonly budget?: {
+    readonly owner: Owner;
+    readonly isCancelled: boolean;
+    readonly mayGrow: boolean;
+    onQueued(remove: () => void, mayPause: boolean): void;
+  };
   readonly remainingMs?: number;
+  readonly unreadMs?: number;
+}
+
+/**
+ * The latest refusal of each connection. A refusal does not show that other connections send too
+ * much, or that requests with a much longer timeout would be late.
+ */
+class Refusals {
+  lastAt = -Infinity;
+  readonly #latest = new WeakMap<Owner, { at: number; timeoutMs: number }>();
+
+  add(owner: Owner, timeoutMs: number, at: number): void {
+    this.lastAt = at;
+    this.#latest.set(owner, { at, timeoutMs });
+  }
+
+  isShedding(owner: Owner, timeoutMs: number, now: number): boolean {
+    const latest = this.#latest.get(owner);
+    return !!latest && now - latest.at < SHEDDING_MS && timeoutMs <= 2 * latest.timeoutMs;
+  }
 }
 
 /** The place of a running request in its lane. */
@@ -114,7 +138,7 @@ export class Admission {
   /** The number of refused requests, over all lanes. */
   refusedCount = 0;
   #refusedOwner = MEMBER;
-  #refusedAt = -Infinity;
+  readonly #refusals = new Refusals();
 
   constructor(readonly options: AdmissionOptions) {}
 
@@ -124,7 +148,7 @@ export class Admission {
    * have a long backlog.
    */
   get shedCaller(): Owner | null {
-    return this.options.clock.now() - this.#refusedAt < REPORT_MS ? this.#refusedOwner : null;
+    return this.options.clock.now() - this.#refusals.lastAt < REPORT_MS ? this.#refusedOwner : null;
   }
 
   /**
@@ -140,16 +164,17 @@ export class Admission {
     const { clock, requestTimeoutMs } = this.options;
     const now = clock.now();
     const isLate = unreadMs > Math.min(remainingMs, requestTimeoutMs / 2);
-    const isExcess = isFlooding && now - this.#refusedAt < SHEDDING_MS;
-    if (isLate || isExcess) this.refuse(owner, now);
+    const timeoutMs = remainingMs + unreadMs;
+    const isExcess = isFlooding && this.#refusals.isShedding(owner, timeoutMs, now);
+    if (isLate || isExcess) this.refuse(owner, timeoutMs, now);
     return isLate || isExcess;
   }
 
   /** Counts a refusal, and returns its error. */
-  refuse(owner: Owner, at: number): Error {
+  refuse(owner: Owner, timeoutMs: number, at: number): Error {
     this.refusedCount++;
     this.#refusedOwner = owner;
-    this.#refusedAt = at;
+    this.#refusals.add(owner, timeoutMs, at);
     return this.options.refusal;
   }
 
@@ -168,6 +193,8 @@ interface Waiter {
   readonly weight: number;
   /** The clock reading (ms) at which the request times out. */
   readonly deadline: number;
+  /** The timeout that the client has set, or Infinity. */
+  readonly timeoutMs: number;
   readonly start: (ticket: Ticket) => void;
   readonly fail: (error: Error) => void;
 }
@@ -189,7 +216,7 @@ interface Waiter {
 class Lane {
   /** The weight of the requests that have started and not ended. */
   readonly running = new CallerTree();
-  #refusedAt = -Infinity;
+  readonly #refusals = new Refusals();
   /**
    * The queue holds only ids, which are the keys of `#waiters`. This allows an expired request to
    * be freed while its id is still queued.
@@ -232,7 +259,7 @@ class Lane {
    * @param now clock reading (ms)
    */
   tryEnter({ budget }: AdmittedCall, weight: number, now: number): Ticket | null {
-    if (!budget) return BYPASS;
+    if (!budget || budget.owner === MEMBER) return BYPASS;
     const { owner } = budget;
     const isProbeLate = this.#probe && now - this.#probe.startedAt > this.#targetMs();
     if (isProbeLate && this.#window === Infinity) {
@@ -254,29 +281,40 @@ class Lane {
     start: Waiter['start'],
     fail: Waiter['fail'],
   ): void {
-    const { budget } = call;
+    const { budget, remainingMs = Infinity, unreadMs = 0 } = call;
     const ticket = this.tryEnter(call, weight, now);
     // A call without a budget always gets a ticket. Testing `budget` only narrows its type.
     if (ticket || !budget) return start(ticket ?? BYPASS);
 
     const { owner } = budget;
-    const leftMs = this.#timeLeft(call);
-    const deadline = now + leftMs;
+    const deadline = now + this.#timeLeft(call);
+    const waiter = { budget, weight, deadline, timeoutMs: remainingMs + unreadMs, start, fail };
     const backlog = this.#queue.turnsBefore(owner.path) * this.#meanWeight;
     // If the caller's backlog is too long, refuse either this request or the caller's oldest queued
     // request, whichever has less time left. Usually the oldest request is refused, which lets the
     // caller's new requests succeed as soon as the overload ends.
-    const oldestId =
-      backlog > this.#maxBacklog(owner, leftMs, now) ? this.#queue.oldest(owner.path) : 0;
+    const oldestId = backlog > this.#maxBacklog(waiter, now) ? this.#queue.oldest(owner.path) : 0;
     if (deadline < (this.#waiters.get(oldestId)?.deadline ?? -Infinity)) {
-      return fail(this.#refuse(owner, now));
+      return this.#refuse(waiter, now);
     }
     this.#meanWeight += (weight - this.#meanWeight) / (this.#waiters.size + 1);
-    this.#waiters.set(++this.#lastId, { budget, weight, deadline, start, fail });
+    this.#waiters.set(++this.#lastId, waiter);
     this.#queue.push(owner.path, this.#lastId);
+    budget.onQueued(this.#cancel.bind(this, this.#lastId), this.#mayPause(waiter));
     if (oldestId === 0) return;
     this.#queue.removeOldest(owner.path);
-    this.#take(oldestId)?.fail(this.#refuse(owner, now));
+    const oldest = this.#take(oldestId);
+    if (oldest) this.#refuse(oldest, now);
+  }
+
+  #cancel(id: number): void {
+    this.#take(id)?.fail(this.admission.options.timeout);
+  }
+
+  /** A client that sends writes with a long timeout, or none, is slowed down instead of refused. */
+  #mayPause({ timeoutMs }: Waiter): boolean {
+    const { lanes, options } = this.admission;
+    return this === lanes.writes && timeoutMs > options.requestTimeoutMs;
   }
 
   /** Whether a request of this owner would start at once. */
@@ -340,20 +378,24 @@ class Lane {
   }
 
   #isShedding(now: number): boolean {
-    return now - this.#refusedAt < SHEDDING_MS;
+    return now - this.#refusals.lastAt < SHEDDING_MS;
   }
 
   /** The maximum weight that may be queued ahead of a new request. */
-  #maxBacklog(owner: Owner, leftMs: number, now: number): number {
-    if (!this.#isShedding(now)) return MAX_BACKLOG;
+  #maxBacklog(waiter: Waiter, now: number): number {
+    const { owner, mayGrow } = waiter.budget;
+    if (!this.#refusals.isShedding(owner, waiter.timeoutMs, now)) {
+      return mayGrow || this.#mayPause(waiter) ? Infinity : MAX_BACKLOG;
+    }
+    const leftMs = waiter.deadline - now;
     if ((this.#queue.find(owner.path)?.amount ?? 0) < QUIET_REQUESTS) return MAX_BACKLOG;
     const weightPerMs = Math.min(this.#window, this.capacity) / (this.#averageMs + 1);
     return Math.min(MAX_BACKLOG, (weightPerMs * Math.max(0, leftMs - this.#neededMs())) / 2);
   }
 
-  #refuse(owner: Owner, now: number): Error {
-    this.#refusedAt = now;
-    return this.admission.refuse(owner, now);
+  #refuse({ budget, timeoutMs, fail }: Waiter, now: number): void {
+    this.#refusals.add(budget.owner, timeoutMs, now);
+    fail(this.admission.refuse(budget.owner, timeoutMs, now));
   }
 
   #begin(owner: Owner, weight: number, now: number): Ticket {
@@ -423,7 +465,7 @@ class Lane {
       if (budget.isCancelled || deadline <= now) {
         fail(this.admission.options.timeout);
       } else if (deadline - now < this.#neededMs() && this.#waiters.size > 0) {
-        fail(this.#refuse(budget.owner, now));
+        this.#refuse(waiter, now);
       } else {
         if (this.#queueCredit > 0) this.#queueCredit -= weight;
         this.#queue.charge(weight, MAX_WEIGHT);

@@ -20,6 +20,9 @@ export class CallMemory {
   #isOver = false;
   #stopWaiting: (() => void) | null = null;
   #revocable: Pick<Revocable<never>, 'revoke'> | null = null;
+  #removeFromQueue: (() => void) | null = null;
+  /** This call's part of `ConnectionMemory.backlogBytes`. */
+  #backlogBytes = 0;
 
   constructor(private readonly connection: ChargedConnection) {}
 
@@ -86,11 +89,23 @@ export class CallMemory {
     return revocable.call;
   }
 
+  onQueued(remove: () => void, mayPause: boolean): void {
+    this.#removeFromQueue = remove;
+    if (mayPause && !this.#isOver) this.#setBacklog(this.#chargedBytes);
+  }
+
+  #setBacklog(bytes: number): void {
+    this.connection.memory.backlogBytes += bytes - this.#backlogBytes;
+    this.#backlogBytes = bytes;
+  }
+
   /** Cancels the handler's pending waits. Any charges that the handler makes later are ignored. */
   end(): void {
     this.#isOver = true;
     this.#stopWaiting?.();
     this.#revocable?.revoke();
+    this.#removeFromQueue?.();
+    this.#setBacklog(0);
   }
 
   /** Releases all charges. Call it once, when nothing keeps the call in memory any more. */

@@ -45,6 +45,8 @@ const UNREAD_PART = 1 / 16;
  * but not yet processed.
  */
 const READ_AHEAD_PART = 1 / 32;
+/** The fraction of the budget at which a connection's backlog of writes pauses its input. */
+const BACKLOG_PART = 1 / 8;
 
 /**
  * How long a client may go without reading its responses while other clients are waiting for the
@@ -368,6 +370,8 @@ export class ConnectionMemory {
   usage: CallerTree;
   /** The total size of the unread responses that count against the reserve for large responses. */
   reservedBytes = 0;
+  /** The memory of unfinished writes that were queued, and whose client can wait. */
+  backlogBytes = 0;
   /** The clock reading (ms) after which the client is considered a slow reader. */
   readBy = 0;
   /** The clock reading (ms) after which the client is considered to have stopped reading. */
@@ -464,6 +468,15 @@ export class ConnectionMemory {
     const { held, limitBytes, unauthenticatedBytes } = this.budget;
     if (!this.isAuthenticated || waitingBytes > READ_AHEAD_PART * limitBytes) return false;
     return held.amount - unauthenticatedBytes <= MAX_GROWTH_PART * limitBytes;
+  }
+
+  /**
+   * Whether to stop reading from the connection until some of its writes have ended. This cannot
+   * deadlock, because a write ends without further input, at the latest at the request timeout.
+   */
+  get isBacklogged(): boolean {
+    const part = this.backlogBytes / this.budget.limitBytes;
+    return part > BACKLOG_PART || (part > 0 && !this.mayGrow);
   }
 
   /**

@@ -195,7 +195,7 @@ export abstract class Call implements CallContext, SendingCall {
    */
   abstract readonly canBeRejected: boolean;
   abstract readonly isStream: boolean;
-  /** The size of a complete message that has not been passed to the handler yet. */
+  /** The memory held by a complete message that has not been passed to the handler yet. */
   protected abstract readonly waitingBytes: number;
   protected abstract onMessage(message: Buffer): void;
   /** Called when the client has half-closed the stream, unless its last message is incomplete. */

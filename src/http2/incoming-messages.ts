@@ -22,7 +22,7 @@ const MAX_LOOP_BYTES = 64;
  */
 export function viewOrCopy(bytes: Buffer, start: number, end: number): Buffer {
   const size = end - start;
-  if (bytes.length <= 2 * size + SPARE_BYTES) return bytes.subarray(start, end);
+  if (bytes.buffer.byteLength <= 2 * size + SPARE_BYTES) return bytes.subarray(start, end);
   const copy = Buffer.allocUnsafe(size);
   if (size > MAX_LOOP_BYTES) bytes.copy(copy, 0, start, end);
   else for (let i = 0; i < size; i++) copy[i] = bytes[start + i] as number;
@@ -122,7 +122,9 @@ export function decompressed(
     };
   }
   try {
-    return (encoding === 'gzip' ? gunzipSync : inflateSync)(message, { maxOutputLength: maxBytes });
+    const inflate = encoding === 'gzip' ? gunzipSync : inflateSync;
+    const inflated = inflate(message, { maxOutputLength: maxBytes });
+    return viewOrCopy(inflated, 0, inflated.length);
   } catch (thrown) {
     const { code, message: reason } = thrown as NodeJS.ErrnoException;
     if (code !== 'ERR_BUFFER_TOO_LARGE') {

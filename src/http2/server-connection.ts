@@ -213,6 +213,7 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
 
   /** Checks all deadlines and timeouts. The server calls this regularly. */
   check(now: number): void {
+    if (this.#stream.isPaused()) this.#pauseOrResume();
     if (!this.#isExpiring && this.#hasLateCall(now)) this.#endLateCalls(now);
     const { keepaliveIntervalMs, keepaliveTimeoutMs } = this.server;
     const isLost = this.#pingedAt > 0 && now - this.#pingedAt >= keepaliveTimeoutMs;
@@ -344,6 +345,7 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
 
   /** Called after a message was sent or queued. */
   onSent(): void {
+    if (this.#stream.isPaused()) this.#pauseOrResume();
     if (this.#output.isCongested) this.#countMemory();
   }
 
@@ -391,8 +393,15 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
       this.#isReadingAtOnce = false;
     }
     if (!this.#hasInput()) return;
-    if (!this.memory.mayReadAhead(this.#unreadBytes)) this.#stream.pause();
+    this.#pauseOrResume();
     this.#countMemory();
+  }
+
+  #pauseOrResume(): void {
+    const { memory } = this;
+    const isBehind = this.#hasInput() && !memory.mayReadAhead(this.#unreadBytes);
+    if (isBehind || (memory.isBacklogged && !this.#isClosed)) this.#stream.pause();
+    else if (this.#stream.isPaused()) this.#stream.resume();
   }
 
   #hasInput(): boolean {
@@ -416,8 +425,7 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
     }
     if (this.#isClosed) this.#discardInput();
     const { memory } = this;
-    const mayReceive = !hasInput || memory.mayReadAhead(this.#unreadBytes);
-    if (mayReceive && this.#stream.isPaused()) this.#stream.resume();
+    this.#pauseOrResume();
     this.#countMemory();
     if (!hasInput || memory.owner === this.#scheduledAs) return hasInput;
     // The client has authenticated since this task was scheduled, so move the task to the scheduler

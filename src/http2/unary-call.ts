@@ -49,7 +49,7 @@ export class UnaryCall extends Call implements UnaryContext {
   }
 
   protected get waitingBytes(): number {
-    return this.#request?.length ?? 0;
+    return this.#request?.buffer.byteLength ?? 0;
   }
 
   protected onMessage(message: Buffer): void {
@@ -101,6 +101,7 @@ export class UnaryCall extends Call implements UnaryContext {
   onFlushed(): void {}
 
   protected notifyCancelled(): void {
+    this.#request = null;
     this.#onCancel?.();
   }
 

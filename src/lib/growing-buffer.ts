@@ -24,7 +24,8 @@ export class GrowingBuffer {
   append(piece: Uint8Array, maxLength = Infinity): void {
     const needed = this.#length + piece.length;
     if (!this.#bytes || this.#bytes.length < needed) {
-      const larger = Buffer.allocUnsafe(Math.min(maxLength, Math.max(FIRST_BYTES, 2 * needed)));
+      // A buffer from the pool of Node.js would keep more memory alive than `capacity` reports.
+      const larger = Buffer.allocUnsafeSlow(Math.min(maxLength, Math.max(FIRST_BYTES, 2 * needed)));
       this.#bytes?.copy(larger, 0, 0, this.#length);
       this.#bytes = larger;
     }

@@ -82,6 +82,13 @@ export interface CallBudget {
    * with undefined and then released. Only one wrapped callback can be pending at a time.
    */
   untilCancelled<T>(callback: (value: T | undefined) => void): (value: T) => void;
+  /**
+   * Called when a request of the call begins to wait for admission.
+   *
+   * @param remove is called when the call ends. It replaces any earlier function
+   * @param mayPause whether the member may stop reading from the connection because of this request
+   */
+  onQueued(remove: () => void, mayPause: boolean): void;
 }
 
 /** The budget for requests that come from the member itself, not from a client. */
@@ -94,6 +101,7 @@ export const MEMBER_BUDGET: CallBudget = {
   hasRoom: () => true,
   whenRoom: (run) => run(),
   untilCancelled: (callback) => callback,
+  onQueued() {},
 };
 
 /** The progress of a call. The member records it so that it can explain why a call was slow. */

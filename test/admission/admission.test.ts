@@ -125,6 +125,22 @@ test('refuses no request of a closed-loop client with 1,000 concurrent calls', a
   await assertAllOk(...Array.from({ length: 1000 }, loop));
 });
 
+for (const [where, owner] of [
+  ['another', QUIET],
+  ['the same', BUSY],
+] as const) {
+  test(`short deadlines on ${where} connection cost a batch job no write`, async () => {
+    const { sim, member, offer } = await start(300);
+    const budget = { ...MEMBER_BUDGET, owner: BUSY };
+    const patient: Request = () => put(member, { budget });
+    const hurried: Request = (_, call) => put(member, { ...call, remainingMs: 300 });
+    const other = offer(hurried, 50, 10, owner);
+    const batch = await sim.finish('the batch job', offer(patient, 400, 10));
+    assert.deepEqual(new Set(batch), new Set(['ok', 'late']), 'each write succeeds eventually');
+    assert.ok((await sim.finish('the other client', other)).includes(REFUSED));
+  });
+}
+
 test('refuses no request in a burst of 5,000 to an idle member', async () => {
   const { burst, assertAllOk } = await start(3000);
   await assertAllOk(burst(put, 5000), burst(get, 5000));
@@ -280,9 +296,11 @@ test('users share a lane by the weight of their requests', async () => {
   assert.equal(large, 4);
 });
 
-test('refuses no put in a burst of 1,000 that have 64 KiB each', async () => {
+test('refuses no put in a burst of 1,000 that have 100 KiB each', async () => {
   const { enter, endOldest, started } = await occupy('writes');
-  const weight = Math.ceil((MAX_WEIGHT * 64 * 1024) / (defaultRaftOptions.maxUncommittedBytes / 4));
+  const weight = Math.ceil(
+    (MAX_WEIGHT * 100 * 1024) / (defaultRaftOptions.maxUncommittedBytes / 4),
+  );
   for (let count = 0; count < 1000; count++) enter(BUSY, weight);
   for (let count = 0; count < 1000; count++) await endOldest();
   assert.equal(started.length, 1000);

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { test, type TestContext } from 'node:test';
 import { MAX_WEIGHT } from '../../src/admission/admission.js';
+import { Owner } from '../../src/admission/callers.js';
 import { Gateway } from '../../src/api/gateway/gateway.js';
 import { httpRoutes } from '../../src/api/http/routes.js';
 import { clientServices } from '../../src/api/services.js';
@@ -79,7 +80,7 @@ test('calls from the gateway, embedded nodes and the Lock service are queued, an
   t.after(() => channel.close());
   await member.leases.grant(3600, 1n);
   const { revision } = member;
-  const call = { budget: MEMBER_BUDGET };
+  const call = { budget: { ...MEMBER_BUDGET, owner: new Owner('', '10.0.0.1', 1) } };
   const { writes } = member.admission.lanes;
   const ticket = writes.tryEnter(call, 2 * MAX_WEIGHT, clock.now())!;
   const enter = t.mock.method(writes, 'enter');

@@ -1,8 +1,12 @@
 import assert from 'node:assert/strict';
 import { test, type TestContext } from 'node:test';
+import { gzipSync } from 'node:zlib';
 import { clientServices } from '../../src/api/services.js';
+import { viewOrCopy } from '../../src/http2/incoming-messages.js';
 import { silentLogger } from '../../src/lib/logger.js';
 import { KVService, LeaseService } from '../../src/rpc/generated/etcdserverpb.js';
+import { ElectionService } from '../../src/rpc/generated/v3electionpb.js';
+import { LockService } from '../../src/rpc/generated/v3lockpb.js';
 import type { UnaryHandler } from '../../src/rpc/handlers.js';
 import {
   callOf,
@@ -18,6 +22,7 @@ import { serveTest } from '../http2/served.js';
 import { memberHome } from '../member/support.js';
 import { until } from '../until.js';
 import { heapBytes } from './heap.js';
+import { GZIP, start } from './memory-of-calls.js';
 
 /* Without a leader, requests wait for seconds. The budget releases a cancelled one at once. */
 
@@ -73,4 +78,24 @@ test('the handler of a cancelled read ends, so that the call is logged and trace
     reset(1),
   );
   await until('the read has ended', () => failures.length === 1);
+});
+
+test('calls for locks and elections hold no uncharged memory', async (t) => {
+  const { checkMethods } = await start(t);
+  assert.deepEqual(await checkMethods([ElectionService.Campaign, LockService.Unlock]), []);
+});
+
+test('an unfinished request does not keep the buffer into which it was decompressed', async (t) => {
+  const { check } = await start(t);
+  const body = message(gzipSync(Buffer.alloc(100)), 1);
+  const framesOf = (stream: number) => [
+    openCall(stream, KVService.Put.path, GZIP),
+    frame(DATA, 0, stream, body),
+  ];
+  assert.deepEqual(await check('Put', framesOf, 1000), []);
+});
+
+test('a request in the last part of a chunk does not keep the whole chunk', () => {
+  const rest = Buffer.alloc(65_536).subarray(-2000);
+  assert.notEqual(viewOrCopy(rest, 0, 1000).buffer, rest.buffer);
 });

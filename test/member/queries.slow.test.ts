@@ -38,6 +38,8 @@ class Caller implements CallBudget {
 
   charge(): void {}
 
+  onQueued(): void {}
+
   untilCancelled<T>(callback: T): T {
     return callback;
   }

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { Owner } from '../../src/admission/callers.js';
 import { CommandKind, encodeCommand } from '../../src/kv/commands.js';
 import { type KvResult, promised } from '../../src/member/api.js';
 import { Member } from '../../src/member/member.js';
@@ -16,7 +17,7 @@ import { LONG_MS, put, startLeader } from './support.js';
 
 const MIB = 1024 * 1024;
 const TOO_COSTLY = { code: 'KV_TXN_TOO_COSTLY' };
-const CALL = { budget: MEMBER_BUDGET };
+const CALL = { budget: { ...MEMBER_BUDGET, owner: new Owner('', '10.0.0.1', 1) } };
 const ALL = { key: 'k', rangeEnd: 'l' };
 const times = <T>(count: number, make: (place: number) => T): T[] =>
   Array.from({ length: count }, (_, i) => make(i));

@@ -1,3 +1,4 @@
+import { CALL_BYTES } from '../../admission/memory-budget.js';
 import { asError } from '../../lib/errors.js';
 import type { MemberApi } from '../../member/api.js';
 import { KVService, RangeRequest } from '../../rpc/generated/etcdserverpb.js';
@@ -128,14 +129,16 @@ export class Interceptors {
       } else {
         const decided = authorizer.checkRequest(method, call, request);
         if (decided === null) {
+          request = withoutPadding(method, request);
           handle(request, call, end);
         } else if (!(decided instanceof Promise)) {
           end(decided);
         } else {
           decided
             .then((refusal) => {
-              if (refusal) end(refusal);
-              else handle(request, call, end);
+              if (refusal) return end(refusal);
+              request = withoutPadding(method, request);
+              handle(request, call, end);
             })
             .catch((thrown: unknown) => end(toStatus(asError(thrown), logger)));
         }
@@ -211,6 +214,21 @@ export class Interceptors {
       const counts = this.#clientRequests.get(name) ?? { unary: 0, stream: 0 };
       this.#clientRequests.set(name, { ...counts, [type]: counts[type] + 1 });
     }
+  }
+}
+
+/**
+ * Removes unknown and duplicate fields from a large request. A request stays in memory for the logs
+ * until its handler ends, which can be long after a cancellation. Admission control limits that
+ * memory, but it sees the encoded size only for requests to the KV service.
+ */
+function withoutPadding({ service, request: type }: Method, request: Buffer): Buffer {
+  if (request.length <= CALL_BYTES || service === KVService.Put.service) return request;
+  try {
+    return type.encode(type.decode(request) as object);
+  } catch (error) {
+    if (error instanceof MalformedMessageError) return request; // the handler reports it
+    throw error;
   }
 }
 

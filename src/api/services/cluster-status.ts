@@ -61,7 +61,7 @@ export function clusterStatusService(member: MemberApi, logger: Logger): Service
         return SetVotersResponse.encode({ previousVoters, members: member.members().length });
       }),
       unary(ClusterStatusService.LeaseOwners, logger, async (_request, call) => {
-        await member.linearizableRead();
+        await member.linearizableRead(call);
         return (await member.leases.list(call, true)).body;
       }),
     ]),

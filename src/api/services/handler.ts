@@ -106,6 +106,7 @@ export function responseStream<Request>(
       onMessage(message) {
         if (hasBegun) return;
         hasBegun = true;
+        context.budget.charge(message.length);
         run(message).then(
           () => end(null),
           (thrown: unknown) => end(toStatus(asError(thrown), logger)),

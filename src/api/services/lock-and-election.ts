@@ -24,18 +24,27 @@ import {
   responseStream,
   type SendResponse,
 } from './handler.js';
-import { recipeBytes, RecipeError, type RecipeParts, Recipes, RecipeStore } from './recipes.js';
+import {
+  isRefusal,
+  recipeBytes,
+  RecipeError,
+  type RecipeParts,
+  Recipes,
+  RecipeStore,
+} from './recipes.js';
 
 /** The v3lockpb.Lock service, which lets a client in any language acquire a lock with one call. */
 function lockService(recipes: Recipes, encoder: ResponseEncoder): ServiceTable {
   return {
     unary: new Map([
       recipes.unary(LockService.Lock, async (request, store, signal) => {
-        const owned = await recipes.own(
-          store,
-          signal,
-          { ...request, value: null },
-          'mutex: session is expired',
+        const owned = await recipes.withLease(store, request.lease, (lease) =>
+          recipes.own(
+            store,
+            signal,
+            { ...request, lease, value: null },
+            'mutex: session is expired',
+          ),
         );
         return encoder.encode(
           owned.ownerRevision,
@@ -43,7 +52,9 @@ function lockService(recipes: Recipes, encoder: ResponseEncoder): ServiceTable {
         );
       }),
       recipes.unary(LockService.Unlock, async ({ key }, store) => {
-        const { header } = await store.call(KVService.DeleteRange, { key }, Infinity);
+        const { header } = await recipes.release(store, key, (one) =>
+          one.call(KVService.DeleteRange, { key }),
+        );
         return UnlockResponse.encode({ header });
       }),
     ]),
@@ -56,25 +67,28 @@ function electionService(recipes: Recipes, encoder: ResponseEncoder): ServiceTab
   return {
     unary: new Map([
       recipes.unary(ElectionService.Campaign, async (candidate, store, signal) => {
-        const { key, createRevision, lease, entryRevision } = await recipes.own(
+        const { key, createRevision, lease, entryRevision } = await recipes.withLease(
           store,
-          signal,
-          candidate,
-          NOT_LEADER,
+          candidate.lease,
+          (lease) => recipes.own(store, signal, { ...candidate, lease }, NOT_LEADER),
         );
         const leader = { name: candidate.name, key, rev: createRevision, lease };
         return encoder.encode(entryRevision, CampaignResponse.encode({ leader }));
       }),
       recipes.unary(ElectionService.Proclaim, async (request, store) => {
         const { key, rev, lease: given } = requireLeaderKey(request);
-        const lease = await recipes.leaseFor(given, store);
-        const { succeeded, header } = await store.changeIfCreatedAt(
-          keyToBytes(key),
-          rev,
-          opPut(keyToBytes(key), request.value, { lease }),
-        );
-        if (!succeeded) throw new RecipeError(NOT_LEADER);
-        return ProclaimResponse.encode({ header });
+        const proclaim = async (lease: bigint) => {
+          const { succeeded, header } = await store.changeIfCreatedAt(
+            keyToBytes(key),
+            rev,
+            opPut(keyToBytes(key), request.value, { lease }),
+          );
+          if (!succeeded) throw new RecipeError(NOT_LEADER);
+          return ProclaimResponse.encode({ header });
+        };
+        // After any other failure, the leader's key may be attached to the new lease.
+        const isUnused = (thrown: unknown) => thrown instanceof RecipeError || isRefusal(thrown);
+        return recipes.withLease(store, given, proclaim, isUnused);
       }),
       recipes.unary(ElectionService.Leader, async ({ name }, store) => {
         const { header, kvs } = await readLeader(store, name);
@@ -85,7 +99,7 @@ function electionService(recipes: Recipes, encoder: ResponseEncoder): ServiceTab
         const { key, rev } = requireLeaderKey(request);
         const bytes = keyToBytes(key);
         const resign = { compare: [isCreatedAt(bytes, rev)], success: [opDelete(bytes)] };
-        const { header } = await store.txn(resign, Infinity);
+        const { header } = await recipes.release(store, key, (one) => one.txn(resign));
         return ResignResponse.encode({ header });
       }),
     ]),

@@ -1,3 +1,4 @@
+import { MEMBER, type Owner } from '../../admission/callers.js';
 import { ChannelError } from '../../client/channel.js';
 import { compare, opDelete, opPut, opTxn } from '../../client/messages.js';
 import { toBuffer } from '../../client/ranges.js';
@@ -52,6 +53,10 @@ const NAME_COPIES = 4;
  * not renewed automatically.
  */
 const DEFAULT_TTL_SECONDS = 60;
+/** The limits for releases that may outlive their call, when the budget no longer counts them. */
+const MAX_RELEASES = 1000;
+const MAX_RELEASED_KEY_BYTES = 1024;
+const RETRY_MS = 100;
 
 /** The dependencies of the recipes. */
 export interface RecipeParts {
@@ -64,52 +69,82 @@ export interface RecipeParts {
 /** Gives a recipe access to the key-value store on behalf of one client call. */
 export class RecipeStore implements QueueStore {
   /**
-   * The budget for the requests that the recipe makes. These requests are attributed to the
-   * client's connection, but they continue even if the client's call is cancelled.
+   * The budget for the requests that the recipe makes. They never wait for room, because the
+   * member could then refuse a call that has already written.
    */
   readonly #budget: CallBudget;
+  #largestBytes = 0;
+  /** If true, `txn` retries, because a refusal would tell the client that nothing was applied. */
+  hasWritten = false;
 
   /** @param signal aborts any wait in `untilEvent` or `untilDeleted` */
   constructor(
     private readonly parts: RecipeParts,
-    private readonly context: CallContext,
+    private readonly context: Pick<CallContext, 'budget' | 'caller' | 'remainingMs'>,
     private readonly signal: AbortSignal,
   ) {
-    this.#budget = { ...MEMBER_BUDGET, owner: context.budget.owner };
+    const { budget } = context;
+    this.#budget = {
+      ...MEMBER_BUDGET,
+      owner: budget.owner,
+      untilCancelled: (callback) => budget.untilCancelled(callback),
+      onQueued: (remove) => budget.onQueued(remove, false),
+    };
+  }
+
+  /** Returns a store whose requests continue after the client's call has ended. */
+  detached(owner: Owner = this.#budget.owner): RecipeStore {
+    const { caller = null } = this.context;
+    const context = { budget: { ...MEMBER_BUDGET, owner }, caller, remainingMs: Infinity };
+    return new RecipeStore(this.parts, context, this.signal);
   }
 
   get isUpToDate(): boolean {
     return this.parts.member.isUpToDate;
   }
 
-  /**
-   * Calls a method of the member. By default, the request is not executed if the client's deadline
-   * has already passed. Requests that release a lock pass Infinity as the timeout, so that they
-   * always run.
-   */
+  /** Calls a method of the member, unless the client's call has ended. */
   async call<Request, Response>(
     method: Method<Request, Response>,
     request: Input<Request>,
-    timeoutMs = this.context.remainingMs,
   ): Promise<Response> {
     const { services, clock } = this.parts;
+    const { budget, caller = null, remainingMs } = this.context;
     const bytes = toBuffer(method.request.encode(request));
+    this.#charge(bytes);
+    if (budget.isCancelled) throw new StatusError(CANCELLED);
     const response = await new Promise<Uint8Array>((resolve, reject) => {
       services.unary(
         method.path,
         bytes,
-        new LocalCall(clock, this.#budget, this.context.caller ?? null, timeoutMs),
+        new LocalCall(clock, this.#budget, caller, remainingMs),
         (failure, reply) => {
           if (failure) reject(new ChannelError(failure.code, failure.message));
           else resolve(reply as Uint8Array);
         },
       );
     });
+    // A waiting call keeps the responses of its transactions, with the values of other candidates.
+    if (method.path === KVService.Txn.path) this.#charge(response);
     return method.response.decode(toBuffer(response));
   }
 
-  txn(txn: Txn, timeoutMs?: number): Promise<TxnResponse> {
-    return this.call(KVService.Txn, txn, timeoutMs) as Promise<TxnResponse>;
+  /** Charges the call for its largest message, encoded and decoded. */
+  #charge({ length }: Uint8Array): void {
+    if (length <= this.#largestBytes) return;
+    this.context.budget.charge(2 * (length - this.#largestBytes));
+    this.#largestBytes = length;
+  }
+
+  async txn(txn: Txn): Promise<TxnResponse> {
+    for (;;) {
+      try {
+        return (await this.call(KVService.Txn, txn)) as TxnResponse;
+      } catch (thrown) {
+        if (!this.hasWritten || !isRefusal(thrown)) throw thrown;
+      }
+      await this.parts.clock.sleep(RETRY_MS, this.signal);
+    }
   }
 
   /** Executes `request` only if `key` still exists and was created at `createRevision`. */
@@ -185,6 +220,10 @@ export class RecipeStore implements QueueStore {
   }
 }
 
+export function isRefusal(thrown: unknown): boolean {
+  return asError(thrown).message === TOO_MANY_REQUESTS.message;
+}
+
 /**
  * Estimates the memory usage of a recipe call. The request size counts several times, because the
  * name of the lock or election is copied into several keys, ranges and requests.
@@ -222,6 +261,8 @@ export interface OwnedKey {
  * failure of another call never removes that key.
  */
 export class Recipes {
+  #releases = 0;
+
   constructor(readonly parts: RecipeParts) {}
 
   unary<Request>(
@@ -260,9 +301,34 @@ export class Recipes {
     return message === SERVER_STOPPED.message ? SERVER_STOPPED : { code: Status.UNKNOWN, message };
   }
 
-  leaseFor(lease: LeaseId, store: RecipeStore): Promise<LeaseId> | LeaseId {
-    if (lease !== 0n) return lease;
-    return store.call(LeaseService.LeaseGrant, { TTL: DEFAULT_TTL_SECONDS }).then(({ ID }) => ID);
+  /** Runs a request that deletes `key`. Within limits, it continues if the call is cancelled. */
+  release<T>(
+    store: RecipeStore,
+    key: KeyString,
+    run: (store: RecipeStore) => Promise<T>,
+  ): Promise<T> {
+    if (key.length > MAX_RELEASED_KEY_BYTES || this.#releases >= MAX_RELEASES) return run(store);
+    this.#releases++;
+    return run(store.detached()).finally(() => this.#releases--);
+  }
+
+  /** Runs `use` with the given lease. If that is 0, grants one, and revokes it after a failure. */
+  async withLease<T>(
+    store: RecipeStore,
+    given: LeaseId,
+    use: (lease: LeaseId) => Promise<T>,
+    mayRevoke: (thrown: unknown) => boolean = () => true,
+  ): Promise<T> {
+    if (given !== 0n) return use(given);
+    const { ID } = await store.call(LeaseService.LeaseGrant, { TTL: DEFAULT_TTL_SECONDS });
+    try {
+      return await use(ID);
+    } catch (thrown) {
+      if (mayRevoke(thrown)) {
+        await this.#cleanUp(store.detached(MEMBER).call(LeaseService.LeaseRevoke, { ID }));
+      }
+      throw thrown;
+    }
   }
 
   /**
@@ -278,15 +344,15 @@ export class Recipes {
     signal: AbortSignal,
     {
       name,
-      lease: given,
+      lease,
       value,
     }: { readonly name: KeyString; readonly lease: LeaseId; readonly value: Buffer | null },
     lost: string,
   ): Promise<OwnedKey> {
-    const lease = await this.leaseFor(given, store);
     const rule = exclusive(keyToBytes(name));
     const key = toKeyString(keyIn(rule, lease));
     const { entry, modRevision } = await this.#write(store, rule, lease, value);
+    store.hasWritten = true;
     const { createRevision, revision } = entry;
     try {
       const ownerRevision = entry.isOwner ? revision : await waitForOwnership(store, rule, entry);
@@ -294,7 +360,9 @@ export class Recipes {
       if (signal.aborted) throw new StatusError(CANCELLED);
       return { key, createRevision, lease, entryRevision: revision, ownerRevision };
     } catch (thrown) {
-      await this.#remove(store, rule, entry, modRevision);
+      const removed = this.#remove(store, rule, entry, modRevision);
+      // Waiting would keep the request of a cancelled call in memory.
+      if (!signal.aborted) await removed;
       throw thrown;
     }
   }
@@ -327,7 +395,7 @@ export class Recipes {
    * This method never rejects. If the cluster has no quorum, the key remains until its lease
    * expires.
    */
-  async #remove(
+  #remove(
     store: RecipeStore,
     rule: QueueRules,
     entry: QueuePosition,
@@ -340,13 +408,19 @@ export class Recipes {
       rangeEnd: toKeyString(rangeEnd),
     };
     const remove = found ? opTxn({ compare: [isOldest], failure: [opDelete(key)] }) : opDelete(key);
+    const isUnchanged = compare(key, 'modRevision', '=', modRevision);
+    // Deleting one key is cheap, so it skips admission control, which could refuse it.
+    const detached = found ? store.detached() : store.detached(MEMBER);
+    return this.#cleanUp(detached.txn({ compare: [isUnchanged], success: [remove] }));
+  }
+
+  async #cleanUp(request: Promise<unknown>): Promise<void> {
     try {
-      const isUnchanged = compare(key, 'modRevision', '=', modRevision);
-      await store.txn({ compare: [isUnchanged], success: [remove] }, Infinity);
+      await request;
     } catch (thrown) {
       this.parts.logger.warn(
         { err: asError(thrown) },
-        'cannot remove the key that a failed Lock or Campaign call left behind',
+        'cannot remove the key or lease that a failed Lock or Campaign call left behind',
       );
     }
   }

@@ -42,9 +42,13 @@ export class ReadBarrier {
     private readonly waiters: AppliedWaiters,
   ) {}
 
-  /** Like `pass`, but returns a promise. */
+  /** Like `pass`, but returns a promise, which rejects as soon as the call is cancelled. */
   passed({ budget, remainingMs = Infinity }: RequestContext = {}): Promise<void> {
-    return promised((done) => this.pass(done, undefined, budget && { budget, remainingMs }));
+    return promised((done) => {
+      if (!budget) return this.pass(done);
+      const end: OnConfirmed = (error) => (error === null ? done(null) : fail(done, error));
+      this.pass(budget.untilCancelled(end), undefined, { budget, remainingMs });
+    });
   }
 
   /**

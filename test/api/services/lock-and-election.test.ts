@@ -1,13 +1,16 @@
 import assert from 'node:assert/strict';
 import { test, type TestContext } from 'node:test';
 import { inspect } from 'node:util';
+import { MEMBER } from '../../../src/admission/callers.js';
 import { LocalServices } from '../../../src/api/local-services.js';
 import { clientServices } from '../../../src/api/services.js';
 import { RecipeStore } from '../../../src/api/services/recipes.js';
 import type { TxnResponse } from '../../../src/client/types.js';
 import { SystemClock } from '../../../src/lib/clock.js';
 import { silentLogger } from '../../../src/lib/logger.js';
-import { KVService } from '../../../src/rpc/generated/etcdserverpb.js';
+import { OVERLOADED } from '../../../src/member/errors.js';
+import type { Member } from '../../../src/member/member.js';
+import { KVService, LeaseService } from '../../../src/rpc/generated/etcdserverpb.js';
 import { ElectionService } from '../../../src/rpc/generated/v3electionpb.js';
 import { LockService } from '../../../src/rpc/generated/v3lockpb.js';
 import type { Input } from '../../../src/rpc/message.js';
@@ -153,6 +156,47 @@ test('a repeated call that is cancelled while it waits removes the key', async (
   await call(KVService.Put, { key: 'x' });
   cancel.abort();
   await Promise.all([first, second, queued('q/1')]);
+});
+
+/** Makes a lane refuse the requests of clients whose number, counted from 1, is in `refused`. */
+function refuse(member: Member, kind: 'writes' | 'urgentWrites' | 'lists', refused: number[]) {
+  const lane = member.admission.lanes[kind];
+  const enter = lane.enter.bind(lane);
+  let count = 0;
+  lane.enter = (call, weight, now, begin, fail) => {
+    const isClient = call.budget && call.budget.owner !== MEMBER;
+    if (isClient && refused.includes(++count)) fail(OVERLOADED);
+    else enter(call, weight, now, begin, fail);
+  };
+}
+
+test('a call that has written its key is not refused', async (t) => {
+  const { member, lock, unlock, queued } = await start(t);
+  const second = lock(2n);
+  await queued('q/1 q/2');
+  refuse(member, 'lists', [1, 2]);
+  await unlock('q/1');
+  assert.equal(await second, 'q/2');
+});
+
+test('an overloaded member removes the key of a cancelled call', async (t) => {
+  const { member, lock, queued } = await start(t);
+  const cancel = new AbortController();
+  const second = assert.rejects(lock(2n, cancel.signal));
+  await queued('q/1 q/2');
+  refuse(member, 'urgentWrites', [1]);
+  cancel.abort();
+  await Promise.all([second, queued('q/1')]);
+});
+
+test('a refused call leaves no lease behind', async (t) => {
+  const { member, call, lock } = await start(t);
+  refuse(member, 'writes', [2, 4, 6]);
+  const refusal = unknown('etcdserver: too many requests');
+  await assert.rejects(lock(0n), refusal);
+  await assert.rejects(call(Campaign, { name }), refusal);
+  await assert.rejects(call(Proclaim, { leader: { key: 'q/1', rev: 2 } }), refusal);
+  assert.equal((await call(LeaseService.LeaseLeases, {})).leases.length, 3);
 });
 
 test('a call whose lease was revoked does not get the lock', async (t) => {
