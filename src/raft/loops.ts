@@ -121,8 +121,9 @@ export async function runHeartbeat(raft: Raft): Promise<void> {
     const wasSuspended = asleepMs > raft.options.electionTimeoutMs / 2;
     if (!wasBehind || raft.disk.savedIndex !== savedIndex) diskWaitMs = 0;
     else if (!wasSuspended) diskWaitMs += asleepMs - BUSY_DISCOUNT * busyMs;
-    if (!raft.stopped)
+    if (!raft.stopped) {
       raft.guard(() => checkHeartbeats(raft, wasSuspended, probe.shouldTransfer(diskWaitMs)));
+    }
   }
 }
 

@@ -38,8 +38,18 @@ const usedBytes = () => bufferBytes() + process.memoryUsage().heapUsed;
 /** A request for any method. Each method takes the fields that it has. */
 function requestOf(method: Method, key: string, value: Buffer): Buffer {
   return method.request.encode({
-    ...{ key, value, name: key, user: key, role: key, service: key, password: 'p' },
-    ...{ ID: 1n, lease: 1n, TTL: 60, linearizable: true, leader: { key, rev: 1, lease: 1n } },
+    key,
+    value,
+    name: key,
+    user: key,
+    role: key,
+    service: key,
+    password: 'p',
+    ID: 1n,
+    lease: 1n,
+    TTL: 60,
+    linearizable: true,
+    leader: { key, rev: 1, lease: 1n },
     success: [{ request: { case: 'requestPut', value: { key, value } } }],
     requestUnion: { case: 'createRequest', value: { key } },
   });

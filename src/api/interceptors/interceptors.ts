@@ -225,7 +225,7 @@ export class Interceptors {
 function withoutPadding({ service, request: type }: Method, request: Buffer): Buffer {
   if (request.length <= CALL_BYTES || service === KVService.Put.service) return request;
   try {
-    return type.encode(type.decode(request) as object);
+    return type.encode(type.decode(request));
   } catch (error) {
     if (error instanceof MalformedMessageError) return request; // the handler reports it
     throw error;
