@@ -71,5 +71,9 @@ test(
     assert.deepEqual(bySurvivors.sort(), [...new Set(repeated.map(({ value }) => value))].sort());
     assert.deepEqual(events('error'), []);
     t.diagnostic(`${ticks().length} ticks, ${bySurvivors.length} repeated after the kill`);
+
+    assert.deepEqual(events('warning'), []);
+    await pm2('start', 'app.mjs', '--name', 'without-timeout');
+    await until('the default kill timeout is reported', () => events('warning').length > 0);
   },
 );

@@ -11,7 +11,10 @@ const ignore = () => {};
 const info = (_fields, message) => {
   if (message === 'starting as member of a cluster') record('member', process.pid);
 };
-const logger = { debug: ignore, info, warn: ignore, error: ignore, fatal: ignore };
+const warn = (_fields, message) => {
+  if (message.includes('kill_timeout')) record('warning', process.pid);
+};
+const logger = { debug: ignore, info, warn, error: ignore, fatal: ignore };
 logger.child = () => logger;
 
 const node = await startNode({ name: 'n1', dataDir: 'data', logger });
