@@ -136,8 +136,10 @@ const REFERENCES = '/// <reference types="node" />\n/// <reference lib="esnext.d
 for (const [name, path] of Object.entries(ENTRIES)) {
   copyDeclarations(`${path}.d.ts`);
   const declarations = join(COMMONJS, `${path}.d.ts`);
-  writeFileSync(declarations, REFERENCES + readFileSync(declarations, 'utf8'));
-  writeFileSync(join(ESM, `${name}.d.ts`), `export * from '../commonjs/${path}.js';\n`);
+  // TypeScript can name an inferred type in an application only if it has loaded its entry.
+  const imports = name === 'index' ? "import './client.js';\n" : '';
+  writeFileSync(declarations, REFERENCES + imports + readFileSync(declarations, 'utf8'));
+  writeFileSync(join(ESM, `${name}.d.ts`), `${imports}export * from '../commonjs/${path}.js';\n`);
   const library = path.includes('/') ? '../library.js' : './library.js';
   const code = `module.exports = require('${library}').${name}();\n`;
   writeFileSync(join(COMMONJS, `${path}.js`), code);

@@ -1,6 +1,7 @@
 /**
  * Runs a cluster member inside each process of an application, so that these processes can
- * coordinate with each other. Start with {@link startNode}.
+ * coordinate with each other. Start with {@link startNode}. The types of a coordinator's options
+ * and results are in `raftkv/client`.
  *
  * @module raftkv
  */
@@ -11,6 +12,17 @@ export type { NodeStatus } from './embed/status.js';
 export { NodeError, type NodeErrorCode } from './embed/errors.js';
 export { ConfigError } from './config/errors.js';
 export { RaftkvError } from './lib/errors.js';
-export { ClientError, type ClientErrorCode } from './client/errors.js';
-export type { ClientErrorReason } from './client/reasons.js';
-export * from './coordination/index.js';
+export { ClientError } from './client/errors.js';
+export { bytes, CoordinationError, json, text } from './coordination/index.js';
+export type {
+  AssignedItem,
+  Assignment,
+  Coordinator,
+  Entry,
+  Job,
+  JobRun,
+  LeaderTerm,
+  Lease,
+  LiveMap,
+  Lock,
+} from './coordination/index.js';

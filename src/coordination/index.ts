@@ -1,5 +1,5 @@
 /**
- * Both `raftkv` and `raftkv/client` export these types, codecs and the coordinator's error class.
+ * `raftkv/client` exports all of these, and `raftkv` the most common ones.
  */
 export type { ConsoleLogger, Logger } from '../lib/logger.js';
 export type { CallMessage, LeaseMessage, LockMessage, WorkMessage } from '../lib/diagnostics.js';

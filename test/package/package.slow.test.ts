@@ -184,6 +184,16 @@ function examplesIn(page: string): string[] {
   return Array.from(blocks, ([, code = '']) => code);
 }
 
+test('an application that imports only raftkv can declare the types that it infers', async () => {
+  const code = `import type { Coordinator } from 'raftkv';
+    export const save = (coordinator: Coordinator) => coordinator.put('a', 'b');`;
+  const tsc = join(root, 'node_modules', 'typescript', 'bin', 'tsc');
+  const files = ['inferred.mts', 'inferred.cts'];
+  for (const file of files) writeFileSync(join(project, file), code);
+  const options = ['--declaration', '--skipLibCheck', '--module', 'nodenext', '--ignoreConfig'];
+  assert.equal(await printed(tsc, ...options, ...files), '');
+});
+
 test('the TypeScript examples in the documentation compile', async () => {
   const pages = [
     'README.md',
