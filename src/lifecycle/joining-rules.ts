@@ -141,7 +141,8 @@ function obstacleToBootstrap(
     return (
       `this replica has seen cluster ${seenCluster}, and none of its members answers now; ` +
       'start them. If that cluster is permanently lost, restart one replica with ' +
-      `--lost-cluster ${seenCluster} (in startNode, server: { 'lost-cluster': '${seenCluster}' }) ` +
+      `--lost-cluster ${seenCluster} ` +
+      `(in startNode, server: { 'lost-cluster': '${seenCluster}' }) ` +
       'to allow a new cluster. The new cluster has no keys or users unless it restores a backup'
     );
   }
