@@ -25,4 +25,5 @@ export type {
   Lease,
   LiveMap,
   Lock,
+  Namespace,
 } from './coordination/index.js';

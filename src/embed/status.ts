@@ -16,8 +16,8 @@ export interface NodeStatus extends ClusterStatus {
    * member, or if the process that runs the member has not answered for three seconds.
    */
   readonly isStopped: boolean;
-  /** The index of the last log entry that the member knows to be committed. */
+  /** The index of the last log entry that the member knows to be committed. @internal */
   readonly commitIndex: number;
-  /** The index of the last log entry that the member has applied. */
+  /** The index of the last log entry that the member has applied. @internal */
   readonly appliedIndex: number;
 }
