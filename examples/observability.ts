@@ -9,7 +9,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { SpanStatusCode, trace } from '@opentelemetry/api';
 import { Histogram, register } from 'prom-client';
-import { startNode, type WorkMessage } from 'raftkv';
+import { startNode } from 'raftkv';
+import type { WorkMessage } from 'raftkv/client';
 
 const seconds = new Histogram({
   name: 'raftkv_work_duration_seconds',

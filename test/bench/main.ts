@@ -77,7 +77,7 @@ if (values.embedded) {
 }
 if (values.library) {
   const rounds = Number(values.rounds ?? (values.quick ? 1 : 5));
-  console.log(await measureLibraries(rounds, values.quick ? 100 : 400));
+  console.log(await measureLibraries(rounds, values.quick ? 100 : 350));
   process.exit();
 }
 
