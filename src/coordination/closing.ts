@@ -24,16 +24,17 @@ export const CLOSE: Rules<CloseOptions> = { force: is.boolean };
 
 interface Hold {
   readonly name: string;
-  /** Whether the work ends by itself, so that it gets a grace period before its signal fires. */
+  /** Whether the work ends by itself, so that closing should let it finish. */
   readonly isFinite?: boolean | undefined;
 }
 
 /**
  * Closes a coordinator, or one of its jobs, assignments or elections, in three steps:
  *
- * 1. `begun` fires, and background work stops. Finite work continues, and can make any call.
- * 2. `interrupted` fires when the finite work has ended or the grace period is over. This ends all
- *    waiting calls, and aborts the signal of each lock. Renewals, reads and writes continue.
+ * 1. `begun` fires, and background work stops. Finite work continues and can make any call, but its
+ *    signal fires after a grace period.
+ * 2. `interrupted` fires when the finite work that was running in step 1 has ended. This ends all
+ *    waiting calls, and no lock can be acquired any more. Renewals, reads and writes continue.
  * 3. `ended` fires when all work has ended and all locks are released. All other calls end, and the
  *    remaining leases are revoked.
  *
@@ -56,7 +57,10 @@ export class Closing {
   readonly root: Closing;
   readonly #holds = new Set<Hold>();
   readonly #changed = new Condition();
-  #finiteHolds = 0;
+  /** Work that begins after step 1 is left out, because it could postpone step 2 forever. */
+  readonly #finiteHolds = new Set<Hold>();
+  /** Steps 2 and 3 wait for the work of all of these. */
+  #group: readonly Closing[] = [this];
   #isForced = false;
   #end: Promise<void> | undefined;
 
@@ -67,6 +71,11 @@ export class Closing {
     private readonly parent?: Closing,
   ) {
     this.root = parent ?? this;
+  }
+
+  /** Makes coordinators wait for each other, because the work of one may call another. */
+  static join(group: readonly Closing[]): void {
+    for (const closing of group) closing.#group = group;
   }
 
   /** Returns the closing of a part that can be closed alone, and that also closes with this one. */
@@ -89,16 +98,37 @@ export class Closing {
   waitFor(hold: Hold, over: AbortSignal): () => void {
     const releaseParent = this.parent?.waitFor(hold, over);
     const release = (): void => {
-      if (this.#holds.delete(hold) && hold.isFinite) this.#finiteHolds--;
-      this.#changed.notifyAll();
+      this.#holds.delete(hold);
+      this.#finiteHolds.delete(hold);
+      for (const one of this.#group) one.#changed.notifyAll();
     };
     this.#holds.add(hold);
-    if (hold.isFinite) this.#finiteHolds++;
+    if (hold.isFinite && !this.begun.aborted) this.#finiteHolds.add(hold);
     const removeListener = onAbort(over, release);
     return () => {
       removeListener();
       release();
       releaseParent?.();
+    };
+  }
+
+  /**
+   * Calls `stop` when work that is starting now has had its grace period, or closing is forced.
+   * Returns a function that cancels this.
+   */
+  afterGrace(stop: (reason: unknown) => void): () => void {
+    const { clock, graceMs } = this.settings;
+    let isCancelled = false;
+    const stopWork = (): void => {
+      if (!isCancelled) stop(this.begun.reason);
+    };
+    const removeListeners = [
+      onAbort(this.begun, () => void clock.sleep(graceMs, this.ended).then(stopWork)),
+      onAbort(graceMs > 0 ? this.ended : this.begun, stopWork),
+    ];
+    return () => {
+      isCancelled = true;
+      for (const removeListener of removeListeners) removeListener();
     };
   }
 
@@ -114,14 +144,15 @@ export class Closing {
   }
 
   async #run(): Promise<void> {
-    const { clock, graceMs } = this.settings;
+    const { clock } = this.settings;
     const reason = closed(this.name);
     this.#begun.abort(reason);
     if (!this.parent?.begun.aborted) void this.#reportHolds();
-    const isFinished = () => this.#isForced || this.#finiteHolds === 0;
-    if (graceMs > 0 && !isFinished()) await this.#changed.waitUntil(isFinished, clock, graceMs);
+    const mustWait = (holds: (one: Closing) => Set<Hold>) =>
+      !this.#isForced && this.#group.some((one) => holds(one).size > 0);
+    while (mustWait((one) => one.#finiteHolds)) await this.#changed.wait();
     this.#interrupted.abort(reason);
-    while (!this.#isForced && this.#holds.size > 0) await this.#changed.wait();
+    while (mustWait((one) => one.#holds)) await this.#changed.wait();
     this.#ended.abort(reason);
     // The calls that were just aborted may revoke their leases as they clean up. Yield to the event
     // loop so that these revocations are in `open` before the loop below waits for them.
@@ -136,7 +167,9 @@ export class Closing {
     while (!this.ended.aborted) {
       const names = [...new Set([...this.#holds].map(({ name }) => name))];
       const fields = { holds: names.slice(0, MAX_REPORTED_NAMES), count: names.length };
-      logger.warn(fields, 'close() is waiting for work to end or locks to be released');
+      if (names.length > 0) {
+        logger.warn(fields, 'close() is waiting for work to end or locks to be released');
+      }
       await clock.sleep(REPORT_MS, this.ended);
     }
   }

@@ -104,6 +104,11 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
     this.#store = new KeyStore(untilClosed(context), codec);
   }
 
+  /** @internal */
+  get context(): Context {
+    return this.#context;
+  }
+
   /**
    * Reads a key. The result includes every write that was acknowledged before the call.
    *

@@ -3,7 +3,7 @@ import { resolve } from 'node:path';
 import { ClusterClient, type ClusterClientOptions } from '../client/cluster-client.js';
 import { toClientError } from '../client/errors.js';
 import { ConfigError } from '../config/errors.js';
-import { CLOSE, type CloseOptions } from '../coordination/closing.js';
+import { CLOSE, type CloseOptions, Closing } from '../coordination/closing.js';
 import { COORDINATOR, type CoordinatorOptions } from '../coordination/context.js';
 import { type Coordinator, createCoordinator } from '../coordination/coordinator.js';
 import type { Call } from '../coordination/types.js';
@@ -81,6 +81,8 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
   readonly #stopped: AbortController;
   /** Maps each open client to the coordinator that owns it, or to null if it has no coordinator. */
   readonly #open = new Map<ClusterClient, Coordinator | null>();
+  /** The jobs, assignments and elections that were open at the last call of `startNode`. */
+  #replaceable: readonly [string, Closing][] = [];
   #closing: Promise<void> | null = null;
 
   /** @internal */
@@ -175,8 +177,25 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
       clock: this.#clock,
       ownsClient: true,
     });
+    for (const [id, closing] of this.#replaceable) {
+      coordinator.context.participants.set(id, closing);
+    }
     this.#open.set(client, coordinator);
     return coordinator;
+  }
+
+  /**
+   * A hot reload calls `startNode` again and creates a new coordinator. Its jobs must then replace
+   * those of the old code.
+   * @internal
+   */
+  onStartNode(): void {
+    const all = this.#coordinators().flatMap(({ context }) => [...context.participants]);
+    this.#replaceable = all.filter(([, { begun }]) => !begun.aborted);
+  }
+
+  #coordinators(): Coordinator[] {
+    return [...this.#open.values()].filter((coordinator) => coordinator !== null);
   }
 
   /**
@@ -229,7 +248,7 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
   close(options?: CloseOptions): Promise<void> {
     checkOptions('close', options, CLOSE);
     this.#closing ??= this.#close();
-    for (const coordinator of this.#open.values()) void coordinator?.close(options);
+    for (const coordinator of this.#coordinators()) void coordinator.close(options);
     return this.#closing;
   }
 
@@ -275,7 +294,9 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
     this.#link.announceClose();
     // Close the coordinators before the clients. A coordinator waits for its running work, which
     // may still use a client, and then revokes its leases.
-    await Promise.all([...this.#open.values()].map(async (coordinator) => coordinator?.close()));
+    const coordinators = this.#coordinators();
+    Closing.join(coordinators.map(({ context }) => context.closing));
+    await Promise.all(coordinators.map((coordinator) => coordinator.close()));
     for (const client of this.#open.keys()) client.close();
     if (await this.#link.close(this.#stopTimeoutMs)) return;
     throw new NodeError(
@@ -329,6 +350,7 @@ export async function startNode(options: NodeOptions): Promise<EmbeddedNode> {
     const link = await MemberLink.open(plan, logger, signal);
     return new EmbeddedNode(link, config.shutdownGraceMs, stopped, options.logger && logger);
   });
+  node.onStartNode();
   const onError = (err: Error) => logger.error({ err }, 'failed to close the node');
   if (signal) onAbort(signal, () => void node.close().catch(onError));
   return node;

@@ -125,3 +125,17 @@ test('lead() reports an error with which its work fails to stop', async () => {
   await coordinator.close();
   assert.equal(log.lines[0]?.err, failure);
 });
+
+test('close() ends although the application keeps taking locks that overlap', async () => {
+  const { clock, join } = await world();
+  const { coordinator } = join();
+  const loops = [700, 1_100].map(async (ms) => {
+    for (;;) await coordinator.withLock(`l${ms}`, () => clock.sleep(ms));
+  });
+  const ends = loops.map(watched);
+  await settle();
+  const closing = watched(coordinator.close());
+  await clock.run(3_000);
+  assert.equal(closing.isPending, false);
+  for (const { error } of ends) assert.equal(codeOf(error), 'COORDINATION_CLOSED');
+});

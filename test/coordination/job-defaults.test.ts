@@ -17,13 +17,16 @@ const NONE = {
 
 test('a deploy waits for work that ignores its signal, and no other replica begins it', async () => {
   const { clock, log, begun, done, start } = await replicas();
-  const { coordinator } = start(() => clock.sleep(40_000));
+  const { coordinator } = start(async (): Promise<void> => {
+    await clock.sleep(40_000);
+    await coordinator.once('mail', ({ signal }) => signal.throwIfAborted());
+  });
   await clock.run(MINUTE_MS);
   const closing = watched(coordinator.close());
   start();
   await clock.run(38_000);
   assert.deepEqual([closing.isPending, begun], [true, [1]]);
-  assert.deepEqual(log.lines[0]?.['holds'], ['j', `j/${minute(1).toISOString()}`]);
+  assert.deepEqual(log.lines[0]?.['holds'], [`j/${minute(1).toISOString()}`]);
   await clock.run(MINUTE_MS);
   assert.deepEqual([closing.isPending, begun, done], [false, [1, 2], [1, 2]]);
 });
@@ -216,6 +219,7 @@ test('remove() deletes the keys and stops the job on all replicas, until it is c
   const [{ job }] = [start(), start()];
   await settle();
   await job.remove();
+  await assert.rejects(job.runNow(), { code: 'COORDINATION_CLOSED' });
   await clock.run(3 * MINUTE_MS);
   assert.deepEqual([await cluster.keys(), cluster.leases.size, begun], [[], 0, [1]]);
   start();
@@ -249,4 +253,48 @@ test('a forced close leaves no timer behind, although all kinds of work hang', a
   await coordinator.close({ force: true });
   await settle();
   assert.deepEqual([clock.sleepers, cluster.leases.size], [0, 0]);
+});
+
+test('work can remove its own job', async () => {
+  const { clock, cluster, done, start } = await replicas();
+  const { job } = start((): Promise<void> => job.remove());
+  await clock.run(2 * MINUTE_MS);
+  assert.deepEqual([done, await cluster.keys()], [[1], []]);
+});
+
+test('a missed tick that the new schedule has too is reported, and can be retried', async () => {
+  const { clock, done, errors, start, outage } = await replicas();
+  await outage(2 * MINUTE_MS);
+  const { job } = start(undefined, { schedule: every(2 * MINUTE_MS) });
+  await clock.run(1_000);
+  assert.deepEqual([done, errors], [[], ['COORDINATION_GAVE_UP']]);
+  await job.retry(minute(2));
+  await clock.run(1_000);
+  assert.deepEqual(done, [2]);
+});
+
+test('a job that a clock has moved far ahead survives a second jump and a restore', async (t) => {
+  const { clock, cluster, done, start } = await replicas();
+  const { process, job } = start();
+  for (const skewMs of [0, 8_760 * HOUR_MS, 0, HOUR_MS, 0]) {
+    process.skewMs = skewMs;
+    await clock.run(4 * MINUTE_MS);
+  }
+  assert.deepEqual([done.at(-1), (await job.status()).nextTick], [20, minute(21)]);
+  await cluster.restore(t, 1_000_000_000);
+  await clock.run(4 * MINUTE_MS);
+  assert.deepEqual([done.at(-1), new Set(done).size], [24, done.length]);
+});
+
+test('close() waits for work that loses its lease, and logs that its result is lost', async () => {
+  const { clock, log, start } = await replicas();
+  const { coordinator, channel } = start(() => clock.sleep(40_000));
+  await clock.run(MINUTE_MS);
+  const closing = watched(coordinator.close());
+  channel.fate = () => 'noLeader';
+  await clock.run(38_000);
+  assert.equal(closing.isPending, true);
+  await clock.run(5_000);
+  const lines = log.with('a tick is done, but may run again because that was not recorded');
+  assert.deepEqual([closing.isPending, lines.length], [false, 1]);
 });

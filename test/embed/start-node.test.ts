@@ -8,6 +8,7 @@ import { RemoteClient } from '../../src/client/remote-client.js';
 import type { Lock } from '../../src/coordination/index.js';
 import { startNode } from '../../src/embed/embedded-node.js';
 import { nodeConfig, type NodeOptions } from '../../src/embed/node-options.js';
+import { silentLogger } from '../../src/lib/logger.js';
 import { until } from '../until.js';
 import { atEnd, cleanUp, folder, freeUrl, start } from './support.js';
 
@@ -220,11 +221,13 @@ test('close() keeps the member running until the work under a lock has ended', a
   await node.ready();
   const coordinator = node.coordinator({ closeGraceMs: 0, defaultTimeoutMs: 600_000 });
   const client = node.client({ commandTimeoutMs: 600_000 });
+  const idle = node.coordinator({ defaultTimeoutMs: 600_000 });
   const work = async (lock: Lock) => {
     void node.close();
     assert.equal(lock.signal.aborted, true);
     await coordinator.put('progress', 'saved');
     await client.put('progress', 'saved again');
+    await idle.once('step', () => 0, { ttlMs: 600_000 });
     return coordinator.get(lock.key);
   };
   assert.notEqual(await coordinator.withLock('job', work, { ttlMs: 600_000 }), undefined);
@@ -308,4 +311,14 @@ test('warns if PM2 has its default kill timeout', async () => {
   assert.equal(await warns(), true);
   setVariable('kill_timeout', '60000');
   assert.equal(await warns(), false);
+});
+
+test('after a hot reload, the work of the new coordinator replaces the old work', async () => {
+  const dataDir = folder();
+  const leaders: string[] = [];
+  for (const code of ['first', 'second', 'third']) {
+    const node = await start({ dataDir });
+    node.coordinator({ logger: silentLogger }).lead('e', () => leaders.push(code));
+    await until('the new code leads', () => leaders.at(-1) === code);
+  }
 });

@@ -90,14 +90,13 @@ export class Attempt {
   async #work(): Promise<Error | null> {
     const { job, lease, fields } = this;
     const { context, name, work } = job;
-    const { interrupted } = context.closing;
     const { maxRunMs } = job.policy;
     const { attempt, token } = fields;
     const control = this.#control;
     const tick = toDate(this.tick);
     const cleanUps = [
       onAbort(lease.signal, () => control.lose(lease.signal.reason)),
-      onAbort(interrupted, () => control.abort(interrupted.reason)),
+      context.closing.afterGrace((reason) => control.abort(reason)),
       setTimer(context, maxRunMs, () =>
         control.lose(timedOut(`the attempt did not end within maxRunMs (${maxRunMs} ms)`)),
       ),
@@ -127,7 +126,7 @@ export class Attempt {
     }
   }
 
-  /** Stores the result and deletes the run key. It keeps trying until the job is closed. */
+  /** Stores the result and deletes the run key. It keeps trying until closing has ended. */
   async #record(error: Error | null): Promise<void> {
     const { job, tick } = this;
     const { context, keys } = job;
@@ -161,13 +160,18 @@ export class Attempt {
       // The record is gone if an earlier attempt has succeeded late, or if the job was removed.
       puts = [opTxn({ compare: [isCreatedAt(key, token), exists(recordKey)], success })];
     }
+    let isRecorded = false;
     const write: Task<void> = async (operation) => {
       const written = await operation
         .urgentTxn({ success: [...puts, ...deletions] })
         .catch(ignoreReason('NO_SPACE'));
       // The deletions alone keep a tick from running twice, and they need no space.
       if (!written) await operation.urgentTxn({ success: deletions });
+      isRecorded = true;
     };
     await job.repeatUntilDone(context.signal, () => runUntil(context, [], write));
+    if (isRecorded || error !== null) return;
+    const fields = { job: job.name, tick: outcome.tick };
+    context.logger.error(fields, 'a tick is done, but may run again because that was not recorded');
   }
 }

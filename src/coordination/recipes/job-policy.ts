@@ -33,8 +33,6 @@ export const MAX_SKEW_MS = 10_000;
 /** A warning is logged if a tick could not begin within this time. */
 const LATE_MS = 10_000;
 const MAX_GAPS = 8;
-/** The longest wait for a replica whose clock is ahead. See `stepInGap`. */
-const MAX_STALL_MS = 15 * 60_000;
 /**
  * The maximum number of failed ticks that a job keeps. After a restore, the job may give up on this
  * many ticks at once, and their records must fit into one transaction.
@@ -171,24 +169,42 @@ export function describeRange(from: number, to: number): string {
   return `the ticks from ${formatTime(from)} to ${formatTime(to)}`;
 }
 
-/** Moves the cursor forward without running ticks, and remembers the gap for `stepInGap`. */
+/** Moves the job forward without running ticks, and remembers the gap for `stepInGap`. */
 export function skipTo(cursor: Position, time: number): Position {
-  if (time <= cursor.time) return cursor;
+  if (time <= cursor.time) return { ...cursor, gaps: gapsAfter(cursor, time) };
+  const gaps = addGap(cursor.gaps ?? [], { from: cursor.time, to: time });
+  return { time, lastTick: cursor.lastTick, gaps };
+}
+
+function addGap(gaps: readonly Gap[], added: Gap): Gap[] {
   const length = ({ from, to }: Gap) => to - from;
-  const longest = (cursor.gaps ?? []).toSorted((a, b) => length(b) - length(a));
-  const gaps = [...longest.slice(0, MAX_GAPS - 1), { from: cursor.time, to: time }];
-  return { ...cursor, time, gaps };
+  const longest = gaps.toSorted((a, b) => length(b) - length(a));
+  return [...longest.slice(0, MAX_GAPS - 1), added];
+}
+
+function gapsAfter({ gaps = [] }: Position, time: number): Gap[] {
+  return gaps
+    .filter(({ to }) => to > time)
+    .map(({ from, to }) => ({ from: Math.max(from, time), to }));
 }
 
 /**
  * Returns the step to take after the cluster was restored from a backup. Some ticks may have run
  * after the backup was taken, but the cluster has no record of these runs. The step therefore gives
  * up on every tick that may have run.
+ * @param reached the time of the cursor as this replica last saw it
  */
-export function restoreStep(policy: Policy, state: JobState, from: Position, time: number): Step {
+export function restoreStep(
+  policy: Policy,
+  state: JobState,
+  from: Position,
+  reached: number,
+  now: number,
+): Step {
+  const time = Math.max(now, reached, from.time);
   const due = policy.ticks.upcoming(from, MAX_FAILED_TICKS, time);
   const ticks = [...new Set([...state.ticks.keys(), ...due])].slice(0, MAX_FAILED_TICKS);
-  const cursor = { time, lastTick: due.at(-1) ?? from.lastTick };
+  const cursor = { time, lastTick: due.at(-1) ?? from.lastTick, gaps: gapsAfter(from, now) };
   let what = describeRange(ticks[0] ?? time, time);
   if (ticks.length === MAX_FAILED_TICKS) {
     what += `, of which status() lists only the first ${MAX_FAILED_TICKS}`;
@@ -244,8 +260,8 @@ function stepOnSchedule(policy: Policy, cursor: Cursor, now: number): Step | Wai
 
 /**
  * A clock that is ahead moves the cursor into the future, and leaves a gap behind it. After that
- * clock is corrected, the job continues inside the gap. No tick in a gap has run, so this repeats
- * nothing, even if it is this replica's clock that is wrong.
+ * clock is corrected, the job continues inside the gap. The job has run no tick in a gap, so this
+ * repeats nothing, even if it is this replica's clock that is wrong.
  *
  * @returns undefined if the present is not in a gap, or the gap has no further ticks
  */
@@ -253,14 +269,17 @@ function stepInGap({ ticks }: Policy, cursor: Cursor, local: LocalView): Step | 
   const { now, movedAt } = local;
   const gap = cursor.gaps?.find(({ from, to }) => from <= now && now <= to);
   if (gap === undefined || cursor.time - movedAt < MAX_SKEW_MS) return undefined;
-  const first = ticks.after(Math.max(gap.from, movedAt));
+  const hasResumed = cursor.nextInGap !== undefined;
+  const first = ticks.after(hasResumed ? gap.from : Math.max(gap.from, movedAt));
   if (first > gap.to) return undefined;
   // While the other clock keeps moving the cursor, leave the job to it. Otherwise the job would run
   // twice as often.
-  const stallMs = Math.min(ticks.next(cursor) - cursor.time + MAX_SKEW_MS, MAX_STALL_MS);
-  const until = Math.max(first, movedAt + stallMs);
+  const stalledAt = movedAt + (ticks.next(cursor) - cursor.time) + MAX_SKEW_MS;
+  const until = hasResumed ? first : Math.max(first, stalledAt);
   if (now < until) return { kind: 'wait', until: Math.min(until, gap.to + 1) };
   const tick = ticks.latest(first, now);
-  const gaps = cursor.gaps?.map((one) => (one === gap ? { ...gap, from: tick } : one));
-  return { kind: 'begin', tick, cursor: { ...cursor, gaps } };
+  const rest = (cursor.gaps ?? []).map((one) => (one === gap ? { ...gap, from: tick } : one));
+  const gaps = tick > first ? addGap(rest, { from: gap.from, to: tick - 1 }) : rest;
+  const nextInGap = ticks.after(tick) <= gap.to ? ticks.after(tick) : undefined;
+  return { kind: 'begin', tick, cursor: { ...cursor, gaps, nextInGap } };
 }

@@ -173,12 +173,13 @@ export class JobRunner extends Participant {
     const startedAt = toWallTime(this.#newSince ?? clock.now());
     this.#lastRevision = state.revision;
     if (cursor === undefined) {
+      if (this.#lastCursor) this.#warn({}, 'the keys of a job are gone, so it starts anew');
       return { kind: 'checkpoint', cursor: skipTo({ time: -1, lastTick: startedAt }, startedAt) };
     }
     const last = this.#lastCursor;
     const reached = last?.createRevision === cursor.createRevision ? last.time : cursor.time;
     if (cursor.time < reached || predatesRestore(cursor, state, now)) {
-      return restoreStep(policy, state, cursor, Math.max(now, reached, cursor.time));
+      return restoreStep(policy, state, cursor, reached, now);
     }
     if (cursor.time !== last?.time) this.#movedAt = clock.now();
     this.#lastCursor = cursor;
@@ -210,7 +211,7 @@ export class JobRunner extends Participant {
           'both schedules run until all replicas have the same schedule and time zone',
       );
     }
-    if (time - now >= MAX_SKEW_MS) {
+    if (time - now >= MAX_SKEW_MS && cursor.nextInGap === undefined) {
       report(
         "a job's recorded progress is ahead of the local clock",
         `the clock on ${host} has reached ${formatTime(time)}, but the local clock shows ` +
@@ -243,13 +244,19 @@ export class JobRunner extends Participant {
     const txn = this.#transaction(state, step, [], this.keys.cursor);
     if (!(await operation.repeatableTxn(txn)).succeeded) return;
     this.#newSince = undefined;
-    const to = toDate(step.cursor.time);
-    if (step.kind === 'reschedule') this.#warn({ from: to }, 'a job has a new schedule');
-    if (step.kind !== 'skip') return;
-    const fields = { job: this.name, from: toDate(step.first), to };
-    this.context.logger.error(fields, 'skipped ticks that are older than catchUpWindowMs');
-    const what = describeRange(step.first, step.cursor.time);
-    this.#notify(gaveUp(what, 'they are older than catchUpWindowMs'), fields.from);
+    const { time } = step.cursor;
+    if (step.kind === 'skip') this.#reportSkipped(step.first, time, 'catchUpWindowMs');
+    if (step.kind !== 'reschedule') return;
+    this.#warn({ from: toDate(time) }, 'a job has a new schedule');
+    const isStillWanted = (tick: number) => tick <= time && this.policy.ticks.includes(tick);
+    const missed = state.cursor?.upcoming?.find(isStillWanted);
+    if (missed !== undefined) this.#reportSkipped(missed, time, 'the new schedule');
+  }
+
+  #reportSkipped(first: number, last: number, limit: string): void {
+    const fields = { job: this.name, from: toDate(first), to: toDate(last) };
+    this.context.logger.error(fields, `skipped ticks that are older than ${limit}`);
+    this.#notify(gaveUp(describeRange(first, last), `they are older than ${limit}`), fields.from);
   }
 
   async #begin(
@@ -269,7 +276,7 @@ export class JobRunner extends Participant {
       ...(hasCrashed ? [this.#putFailure(state, step.tick, NO_RESULT)] : []),
     ];
     // Closing does not interrupt the write, because the cluster may have counted the attempt.
-    context.closing.waitFor({ name, isFinite: true }, lease.signal);
+    context.closing.waitFor({ name: tickKey(`${name}/`, step.tick), isFinite: true }, lease.signal);
     const txn = this.#transaction(state, step, writes, key);
     const response = await runUntil(context, [lease.signal], (own) => lease.attach(own, txn)).catch(
       (thrown: unknown) => {
@@ -288,11 +295,14 @@ export class JobRunner extends Participant {
     if (step.lateSince !== undefined) {
       this.#warn({ dueSince: toDate(step.lateSince), tick }, 'a job is behind its schedule');
     }
+    // A tick in the future was run by a replica with a wrong clock.
+    const completed = state.lastSuccess?.tick;
+    const isPlausible = Number(completed) < context.process.unixMs() + MAX_SKEW_MS;
     const attempt = new Attempt(this, lease, {
       key,
       token: run.createRevision,
       tick,
-      lastCompletedTick: state.lastSuccess?.tick,
+      lastCompletedTick: isPlausible ? completed : undefined,
       attempt: attempts + 1,
     });
     this.#lastLease = lease.id;
@@ -359,11 +369,12 @@ export class JobRunner extends Participant {
     if (tick !== undefined) {
       unchanged.push(isModifiedAt(tickKey(keys.ticks, tick), state.ticks.get(tick)?.modRevision));
     }
-    const { time, lastTick, gaps } = step.cursor;
+    const { time, lastTick, gaps, nextInGap } = step.cursor;
     const cursor: Cursor = {
       time,
       lastTick,
       gaps,
+      nextInGap,
       upcoming: this.policy.ticks.upcoming(step.cursor),
       host: this.context.process.host,
       clusterId: state.clusterId,

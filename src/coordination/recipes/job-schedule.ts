@@ -32,6 +32,11 @@ export class Ticks {
     return tick;
   }
 
+  /** Always false for a schedule that simply adds an interval to its argument. */
+  includes(time: number): boolean {
+    return this.after(time - 1) === time;
+  }
+
   /** The first tick that has not begun. */
   next({ lastTick, time }: Position): number {
     const tick = this.after(lastTick);

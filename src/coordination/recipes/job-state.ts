@@ -52,6 +52,8 @@ export interface Position {
   readonly lastTick: number;
   /** Periods before `time` whose ticks were skipped. */
   readonly gaps?: readonly Gap[] | undefined;
+  /** The next tick, while the job continues inside a gap because `time` is in the future. */
+  readonly nextInGap?: number | undefined;
 }
 
 /** The times after `from`, up to and including `to`. */

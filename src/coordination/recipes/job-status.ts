@@ -55,8 +55,9 @@ export async function readJobStatus(
       pending.push(attempts > 0 ? { tick, attempts, error } : { tick, attempts });
     }
   }
+  const next = cursor.nextInGap ?? cursor.upcoming?.[0];
   return {
-    nextTick: cursor.upcoming?.map(toDate)[0],
+    nextTick: next === undefined ? undefined : toDate(next),
     lastSuccess,
     lastFailure,
     running,

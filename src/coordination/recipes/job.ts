@@ -56,13 +56,13 @@ export class Job implements AsyncDisposable {
   async status(call: Call = {}): Promise<JobStatus> {
     checkCall('status', {}, call);
     const { client, process } = this.#context;
-    const { localName, policy } = this.#runner;
+    const { localName, policy, closed } = this.#runner;
     const stored = await run(this.#context, call, ({ request }) =>
       readJobStatus(client, localName, request),
     );
     if (stored) return stored;
-    // A new job has not written its keys yet.
-    const first = policy.ticks.after(process.unixMs());
+    // The job is new and has not written its keys yet, or it was removed.
+    const first = closed.aborted ? Infinity : policy.ticks.after(process.unixMs());
     return {
       nextTick: first < Infinity ? toDate(first) : undefined,
       lastSuccess: undefined,
@@ -109,10 +109,7 @@ export class Job implements AsyncDisposable {
       if (!isKnown && time > (state.cursor?.time ?? -Infinity)) {
         throw badArgument(`job ${name} has not reached tick ${formatTime(time)} yet`);
       }
-      // To check that `time` is on the schedule, ask the schedule function for the first tick after
-      // `time - 1`. A function that simply adds an interval to its argument fails this check even
-      // for its real ticks. So skip the check for a tick that is stored as pending or failed.
-      if (!isKnown && policy.ticks.after(time - 1) !== time) {
+      if (!isKnown && !policy.ticks.includes(time)) {
         throw badArgument(
           `${formatTime(time)} is not on the schedule of job ${name}: ` +
             'pass a time that the schedule returns, or a failed tick from status()',
@@ -124,12 +121,12 @@ export class Job implements AsyncDisposable {
 
   /**
    * Closes the job and deletes its keys. The other replicas stop the job too, and abort its work.
-   * A later call of `job` with this name starts a new job.
+   * The call does not wait for running work. A later call of `job` starts a new job.
    */
   async remove(call: Call = {}): Promise<void> {
     checkCall('remove', {}, call);
     const { keys } = this.#runner;
-    await this.close();
+    void this.close();
     await run(this.#context, call, async (operation) => {
       await this.#context.client.put(keys.removed, '', {}, operation.request);
       await operation.txn({ success: [deleteAll(keys.all)] });
@@ -149,8 +146,13 @@ export class Job implements AsyncDisposable {
     return this.close();
   }
 
-  async #makePending(operation: Operation, { ticks }: JobState, time: number): Promise<void> {
-    const { keys, name } = this.#runner;
+  async #makePending(
+    operation: Operation,
+    { cursor, ticks }: JobState,
+    time: number,
+  ): Promise<void> {
+    const { keys, name, closed } = this.#runner;
+    if (cursor === undefined) closed.throwIfAborted();
     if (ticks.size >= MAX_PENDING_TICKS) {
       const message = `job ${name} has ${ticks.size} pending ticks: wait until some have run`;
       throw new CoordinationError('COORDINATION_CONFLICT', message, { retryable: true });

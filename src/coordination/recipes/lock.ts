@@ -146,10 +146,12 @@ export class Lock implements AsyncDisposable {
     const acquiredAt = clock.now();
     const held = { kind, name: context.prefix + name, token: this.token, lease: lease.id };
     lockAcquiredChannel.publish({ ...held, durationMs: acquiredAt - askedAt });
-    const { interrupted } = closing;
-    const removeListener = onAbort(interrupted, () => this.#stop.abort(interrupted.reason));
+    const stop = () => this.#stop.abort(closing.begun.reason);
+    const cancelGrace = closing.afterGrace(stop);
+    const removeListener = isFinite ? undefined : onAbort(closing.interrupted, stop);
     onAbort(lease.signal, () => {
-      removeListener();
+      cancelGrace();
+      removeListener?.();
       lockEndedChannel.publish({ ...held, durationMs: clock.now() - acquiredAt });
       this.#stop.abort(lease.signal.reason);
     });

@@ -177,7 +177,10 @@ function claimUnlessDone(
 /** Keeps a record that was written with a `keepMs`, which release 0.4.0 had by default. */
 async function removeExpiry(operation: Operation, { key, modRevision }: KeyValue): Promise<void> {
   const txn = { compare: [isModifiedAt(key, modRevision)], success: [opPut(key, DONE)] };
-  await operation.repeatableTxn(txn).catch(ignoreReason('NO_SPACE'));
+  await operation
+    .repeatableTxn(txn)
+    .catch(ignoreReason('NO_SPACE'))
+    .catch(ignoreReason('PERMISSION_DENIED'));
 }
 
 function isDone({ key, value }: KeyValue): boolean {

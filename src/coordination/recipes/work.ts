@@ -103,7 +103,7 @@ export function isAbort(thrown: unknown, { aborted, reason }: AbortSignal): bool
  * the `stop` signal has fired. If the work is still running SLOW_STOP_MS after the `lost` signal
  * has fired, this function abandons the work and rejects with that signal's reason. If abandoned
  * work ends later, this function logs a warning and discards the result.
- * Closing waits for the work until it has ended or is abandoned.
+ * Closing waits for the work until it has ended, unless it was abandoned before.
  */
 export async function supervise<R>(
   context: Context,
@@ -115,7 +115,8 @@ export async function supervise<R>(
   const { kind, name, ...details } = message;
   const subject = { [kind]: name, ...details };
   const part = details.item ?? details.tick?.toISOString();
-  const cleanUps = [closing.waitFor({ name: part ? `${name}/${part}` : name }, closing.ended)];
+  const release = closing.waitFor({ name: part ? `${name}/${part}` : name }, closing.ended);
+  const cleanUps: (() => void)[] = [];
   const cleanUp = (): void => {
     for (const one of cleanUps.splice(0)) one();
   };
@@ -145,6 +146,8 @@ export async function supervise<R>(
     });
   } finally {
     cleanUp();
+    if (closing.begun.aborted) working.then(release, release);
+    else release();
   }
 }
 
@@ -172,7 +175,7 @@ export abstract class Participant {
     const id = `${kind} ${this.name}`;
     // After a hot reload, the old code must not take turns with the new code.
     const earlier = participants.get(id);
-    if (earlier) {
+    if (earlier && !earlier.begun.aborted) {
       logger.warn({ [kind]: this.name }, 'a second call with the same name has replaced the first');
       void earlier.close();
     }
