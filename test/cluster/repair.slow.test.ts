@@ -145,7 +145,7 @@ test(
     assert.equal(code, 0, stderr);
     assert.match(
       stdout,
-      /do not answer: m3, m4\.\nm2 becomes a new cluster[^]*lost[^]*Repaired: m2/,
+      /do not answer: m3, m4\.\n( {2}no answer .*\n)*m2 becomes a new cluster[^]*lost[^]*Repaired: m2/,
     );
     assert.equal((await commandAt(best, 'get latest --user=root:secret')).stdout, 'latest\nyes\n');
     assert.equal(await lagging.ended(), 3);
