@@ -7,6 +7,7 @@ import {
   ConnectionError,
   DEFAULT_WINDOW,
   ErrorCode,
+  MAX_STREAM_ID,
   PREFACE,
   Setting,
   StreamError,
@@ -24,8 +25,6 @@ const CALL_WINDOW = 4 * 1024 * 1024;
 const CONNECTION_WINDOW = 16 * 1024 * 1024;
 /** How long the server may take to send its settings, and to answer a ping. */
 const RESPONSE_MS = 2_000;
-/** The highest stream id (RFC 9113, 5.1.1). */
-const MAX_STREAM_ID = 2 ** 31 - 1;
 
 const NO_PREFACE = Buffer.alloc(0);
 

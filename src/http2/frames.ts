@@ -62,6 +62,8 @@ const LARGEST_FRAME_BYTES = 2 ** 24 - 1;
 /** A flow control window starts at DEFAULT_WINDOW bytes, and must not exceed MAX_WINDOW. */
 export const DEFAULT_WINDOW = 65_535;
 export const MAX_WINDOW = 2 ** 31 - 1;
+/** The highest stream id (RFC 9113, 5.1.1). */
+export const MAX_STREAM_ID = 2 ** 31 - 1;
 /**
  * A receiver extends the connection window each time it has received this many bytes. On a slow
  * link, these updates show the sender that its data is arriving.

@@ -24,6 +24,7 @@ import {
   ErrorCode,
   Flag,
   FrameType,
+  MAX_STREAM_ID,
   Setting,
   StreamError,
   WINDOW_UPDATE_BYTES,
@@ -528,6 +529,11 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
         ErrorCode.PROTOCOL_ERROR,
         'the client opened a stream with an even ID',
       );
+    }
+    // grpc-js keeps using a connection that has no stream IDs left, and all its calls fail. Ask the
+    // client in time to use a new connection. This GOAWAY refuses no call, and ends none.
+    if (streamId > MAX_STREAM_ID / 2 && this.#lastId < MAX_STREAM_ID / 2 && !this.#isDraining) {
+      this.#control.goAway(MAX_STREAM_ID, ErrorCode.NO_ERROR, '');
     }
     this.#lastId = streamId;
     if (this.#isDraining || this.#calls.size >= this.server.maxConcurrentStreams) {

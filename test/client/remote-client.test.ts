@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { constants, createServer } from 'node:http2';
+import http2, { constants, createServer } from 'node:http2';
 import type { AddressInfo } from 'node:net';
 import { test } from 'node:test';
 import { GrpcChannel } from '../../src/client/grpc-channel.js';
@@ -89,4 +89,16 @@ test('rejects invalid endpoints at once', () => {
     );
   }
   assert.throws(() => new RemoteClient({ endpoints: [] }), { code: 'CLIENT_BAD_ENDPOINT' });
+});
+
+// At 1,000 calls per second, a connection uses up its stream IDs in 12 days.
+test('calls continue when a connection runs out of stream IDs', async (t) => {
+  const connect = t.mock.method(http2, 'connect');
+  const client = new RemoteClient({ endpoints: [(await serve()).hostAndPort] });
+  t.after(() => client.close());
+  await client.put('k', 'v');
+  const session = connect.mock.calls[0]?.result as unknown as { setNextStreamID(id: number): void };
+  session.setNextStreamID(2 ** 31 - 21);
+  for (let count = 0; count < 20; count++) await client.put('k', 'v');
+  assert.equal(connect.mock.callCount(), 2);
 });
