@@ -3,6 +3,7 @@ import { prefixEnd, ZERO_BYTE } from '../client/ranges.js';
 import { ConfigError, valueOrConfigError } from '../config/errors.js';
 import { parseGoDuration, parseGoInteger } from '../config/go-flags.js';
 import { boolean, type Kind, wholeNumber } from '../config/option.js';
+import { MAX_TIMER_MS } from '../lib/clock.js';
 import { badArguments, ExitCode, Failure } from './failure.js';
 
 /* Declares flags, and converts flags and arguments to the values of requests. */
@@ -66,7 +67,11 @@ export function integer(describe: string, otherwise: number): Flag<number> {
 
 /** A flag with a duration such as `1m30s`, or a number of seconds. Its value is in milliseconds. */
 export function duration(describe: string, otherwise: string): Flag<number> {
-  return parsed(parseDuration, describe, otherwise);
+  return parsed(
+    (text, name) => Math.min(parseDuration(text, name), MAX_TIMER_MS),
+    describe,
+    otherwise,
+  );
 }
 
 /**

@@ -22,7 +22,7 @@ export interface Clock {
 }
 
 /** The longest timer delay. Node's timers fire at once if the delay is longer. */
-const MAX_TIMER_MS = 2 ** 31 - 1;
+export const MAX_TIMER_MS = 2 ** 31 - 1;
 
 /** The monotonic clock of the machine. */
 export class SystemClock implements Clock {

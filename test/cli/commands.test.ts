@@ -368,6 +368,14 @@ test('snapshot recover writes back only the missing keys that had no lease', asy
   });
 });
 
+test('timeouts may be longer than the 24.8 days of a timer', async (t) => {
+  const warn = t.mock.method(process, 'emitWarning');
+  for (const line of ['put long 1', 'status', 'doctor', 'endpoint health']) {
+    await printed(`${line} --dial-timeout=9000h --command-timeout=9000h`);
+  }
+  assert.deepEqual(warn.mock.calls, []);
+});
+
 test('mistakes in a command line', async () => {
   await assertFails({
     bogus: [1, /^Error: unknown command "bogus" for "raftkv"; see raftkv --help$/m],

@@ -3,6 +3,7 @@ import { isatty } from 'node:tty';
 import type { ClusterClient } from '../../client/cluster-client.js';
 import type { Coordinator } from '../../coordination/index.js';
 import { candidateKeys, readOldest } from '../../coordination/recipes/own-keys.js';
+import { MAX_TIMER_MS } from '../../lib/clock.js';
 import { asError, RaftkvError } from '../../lib/errors.js';
 import { IS_WINDOWS } from '../../lib/files.js';
 import { silentLogger } from '../../lib/logger.js';
@@ -108,7 +109,8 @@ export const lock = defineCommand({
         program = startProgram(command, environment, 'inherit');
         const stopListening = onAbort(lost, () => {
           program?.kill('SIGTERM');
-          setTimeout(() => program?.kill('SIGKILL'), ttlMs * GRACE_PART).unref();
+          const graceMs = Math.min(ttlMs * GRACE_PART, MAX_TIMER_MS);
+          setTimeout(() => program?.kill('SIGKILL'), graceMs).unref();
           note(`${message()}; terminating the command`);
         });
         // Remove the listener before the lock is released, because a release also aborts `lost`.
