@@ -44,6 +44,7 @@ const NIGHTLY = [
   'simulation/self-managed/mistakes.slow.test.ts',
   'simulation/self-managed/seeds.slow.test.ts',
   'names',
+  'cluster/ageing.slow.test.ts',
   'backup/guide.slow.test.ts',
   'cluster/majority.slow.test.ts',
   'cluster/damaged-log.slow.test.ts',

@@ -21,6 +21,7 @@ import { notAnswering } from '../member/status/verdict.js';
 import { descriptorLimit } from '../net/descriptors.js';
 import { identityAtStart } from '../server/data-directory.js';
 import { requireLogDirectory } from '../storage/data-directory.js';
+import { RENEW_BEFORE_MS } from '../tls/certificate-files.js';
 import { askForStatus, type MemberView, viewCluster } from './cluster-view.js';
 import type { Globals, Invocation } from './command.js';
 import { explainEndpoint, hasCode, onlyAt, WaitingError } from './connect.js';
@@ -123,8 +124,6 @@ export function checkDescriptors(limit = descriptorLimit()): Finding[] {
     'because each client needs an open file';
   return [warning('open files', `limit ${limit}`, advice)];
 }
-
-const RENEW_BEFORE_MS = 30 * 86_400_000;
 
 async function checkCertificates(config: ServerConfig): Promise<Finding[]> {
   return (await checkKeyFiles(config)).map(({ option, path, expiresAt }) => {

@@ -13,6 +13,7 @@ import { onAbort } from '../lib/on-abort.js';
 import type { MemberSignals } from '../lifecycle/ports.js';
 import { expireRestoreAlarm } from '../member/maintenance/restore-alarm.js';
 import type { Member } from '../member/member.js';
+import { monitorCertificates } from './certificate-expiry.js';
 import { API, certificatesInUse } from './keys.js';
 import { type ListenerParts, openClientListeners } from './listeners.js';
 import type { Startup } from './startup.js';
@@ -37,6 +38,7 @@ export async function serveClients(startup: Startup, running: Running) {
   const services = await openServices(startup, member, audit);
   resources.add(() => services.audit?.close());
   const backups = scheduledBackups(startup, member);
+  member.reporter.certificateFindings = await monitorCertificates(startup);
   const canRead = () =>
     member.linearizableRead().then(
       () => true,

@@ -8,7 +8,7 @@ import {
 } from 'node:tls';
 import { asError, RaftkvError } from '../lib/errors.js';
 import { describeFileError } from '../lib/files.js';
-import { type Logger, silentLogger } from '../lib/logger.js';
+import { LimitedLog, type Logger, silentLogger } from '../lib/logger.js';
 import { reloading } from './reloading.js';
 
 /**
@@ -28,8 +28,12 @@ export interface TlsSource {
   current(): Promise<TlsMaterial>;
 }
 
-/** If a certificate expires within SOON_MS, a warning is logged once per WARN_EVERY_MS. */
-const SOON_MS = 7 * 86_400_000;
+/**
+ * Warnings begin this long before a certificate expires, but only in the last part of its life.
+ * Tools that renew short-lived certificates do so earlier.
+ */
+export const RENEW_BEFORE_MS = 30 * 86_400_000;
+const RENEW_PART = 0.25;
 const WARN_EVERY_MS = 86_400_000;
 
 /**
@@ -60,24 +64,25 @@ export async function openTlsFiles(
     const when = new Date(expiresAt).toISOString();
     throw new TlsFileError(`${named(cert)} expired at ${when}; renew it`);
   }
-  let warnedAt = 0;
+  const warnIfDue = expiryLog(logger);
   const current = async () => {
     const material = await load();
-    const now = Date.now();
-    if (now - warnedAt < WARN_EVERY_MS) return material;
-    for (const { file, subject, expiresAt } of material.certificates) {
-      if (expiresAt - now > SOON_MS) continue;
-      warnedAt = now;
-      logger.warn(
-        { file, subject, expiresAt: new Date(expiresAt).toISOString() },
-        'certificate expires soon, or has expired',
-      );
-    }
+    material.certificates.forEach(warnIfDue);
     return material;
   };
   // Get the certificates once now, so that a certificate that expires soon is reported at startup.
   await current();
   return { current };
+}
+
+/** Returns a function that warns about a certificate once a day, if it expires soon. */
+export function expiryLog(logger: Logger): (certificate: CertificateInUse) => void {
+  const log = new LimitedLog(logger, Date.now, WARN_EVERY_MS);
+  return ({ file, subject, expiresAt, renewAt }) => {
+    if (renewAt > Date.now()) return;
+    const fields = { file, subject, expiresAt: new Date(expiresAt).toISOString() };
+    log.warn(subject, fields, 'certificate expires soon, or has expired');
+  };
 }
 
 /** @throws TlsFileError */
@@ -132,6 +137,7 @@ export interface TlsMaterial {
 }
 
 export interface CertificateInUse {
+  /** Empty for the certificate of a client. */
   readonly file: string;
   /** The certificate's subject, such as `O=example, CN=n1`. */
   readonly subject: string;
@@ -139,6 +145,10 @@ export interface CertificateInUse {
   readonly serial: string;
   /** In milliseconds since 1970. */
   readonly expiresAt: number;
+  /** When the warnings begin. */
+  readonly renewAt: number;
+  /** Whether the member depends on it. One of several authorities may be unused. */
+  readonly isNeeded: boolean;
 }
 
 /**
@@ -175,7 +185,10 @@ export function createMaterial(
     return {
       context: createSecureContext(options),
       expiresAt: own ? Date.parse(own.validTo) : null,
-      certificates: [...describe(files.cert, chain), ...describe(files.ca, authorities)],
+      certificates: [
+        ...chain.map((one) => describeCertificate(one, files.cert, true)),
+        ...authorities.map((one) => describeCertificate(one, files.ca, authorities.length === 1)),
+      ],
     };
   } catch (cause) {
     const file = files.cert ?? files.ca;
@@ -216,12 +229,20 @@ export function parseKey(file: NamedFile, bytes: Buffer | null): KeyObject {
   }
 }
 
-function describe(file: NamedFile | null, all: readonly X509Certificate[]): CertificateInUse[] {
+export function describeCertificate(
   // Node reports `subject` as undefined if a certificate has only alternative names.
-  return all.map(({ subject = '', serialNumber, validTo }) => ({
+  { subject = '', serialNumber, validFrom, validTo }: X509Certificate,
+  file: NamedFile | null,
+  isNeeded: boolean,
+): CertificateInUse {
+  const expiresAt = Date.parse(validTo);
+  const lifeMs = expiresAt - Date.parse(validFrom);
+  return {
     file: file?.path ?? '',
     subject: subject.replaceAll('\n', ', '),
     serial: serialNumber,
-    expiresAt: Date.parse(validTo),
-  }));
+    expiresAt,
+    renewAt: expiresAt - Math.min(RENEW_BEFORE_MS, RENEW_PART * lifeMs),
+    isNeeded,
+  };
 }

@@ -1,10 +1,15 @@
+import { X509Certificate } from 'node:crypto';
 import { join } from 'node:path';
 import type { PeerCertificate, TLSSocket } from 'node:tls';
 import type { Logger } from '../lib/logger.js';
 import {
+  type CertificateInUse,
   DEFAULT_RULES,
+  describeCertificate,
+  expiryLog,
   type NamedFile,
   openTlsFiles,
+  RENEW_BEFORE_MS,
   type TlsRules,
   type TlsSource,
 } from './certificate-files.js';
@@ -74,6 +79,8 @@ export interface ClientTls {
 export interface PortTls {
   readonly server: ServerTls;
   readonly client: ClientTls;
+  /** The long-lived certificates of the connected clients. */
+  readonly callers?: ReadonlySet<CertificateInUse>;
 }
 
 let systemSource: Promise<TlsSource> | undefined;
@@ -110,7 +117,19 @@ export async function openTls(
   const revocations = crl && (await RevocationList.open(crl, logger));
   const isSame = cert?.path === clientCert?.path && key?.path === clientKey?.path;
   const clientFiles = { cert: clientCert, key: clientKey, ca };
+  const callers = new Set<CertificateInUse>();
+  const warnIfDue = expiryLog(logger);
+  const recordCaller = (socket: TLSSocket): void => {
+    const presented = new X509Certificate(socket.getPeerCertificate().raw);
+    const caller = describeCertificate(presented, null, false);
+    warnIfDue(caller);
+    // It is normal for a connection to outlast a short-lived certificate.
+    if (caller.expiresAt - caller.renewAt < RENEW_BEFORE_MS) return;
+    callers.add(caller);
+    socket.once('close', () => callers.delete(caller));
+  };
   return {
+    callers,
     server: {
       source,
       revocations,
@@ -119,6 +138,7 @@ export async function openTls(
         if (!requiresClientCertificate) return null;
         const refusal =
           untrustedReason(socket) ?? notAllowedReason(socket.getPeerCertificate(), allowed);
+        if (refusal === null && own.port === 'client' && !socket.destroyed) recordCaller(socket);
         return refusal ?? (plan.checksOrigin ? wrongOriginReason(socket) : null);
       },
       // If a list of allowed names is configured, the certificate is not compared with the peer

@@ -37,6 +37,7 @@ export class StatusReporter {
   isolation: Finding | undefined;
   /** Set if the member takes scheduled backups. */
   describeBackups: (() => BackupStatus) | undefined;
+  certificateFindings: () => Finding[] = () => [];
   /** Set by runMajorityCheck while this member has no leader and reaches too few voters. */
   isMajorityLost = false;
   /** The number of repair requests that this member is checking or has accepted. */
@@ -238,7 +239,7 @@ export class StatusReporter {
       uptimeSeconds: seconds(now - this.#startedAt),
       hasVacancy: this.hasVacancy(),
       errors: etcdErrors(this.maintenance),
-      findings,
+      findings: [...findings, ...this.certificateFindings()],
       disconnectedIds: this.disconnectedIds,
       secondClusterUrl: this.secondClusterUrl,
       discoveryGaps: this.discoveryGaps,

@@ -12,6 +12,7 @@ type Row = readonly [severity: Severity, subject: string, remedy: string];
 
 const SPACE = 'see docs/how-to/runbooks.md, "Writes fail for lack of space"';
 const STORING = 'see docs/how-to/runbooks.md, "A member does not store entries"';
+const RENEWAL = 'see docs/how-to/tls.md, "Renew and revoke certificates"';
 const DIVERGENCE = 'see docs/how-to/runbooks.md, "Logs that have diverged"';
 
 const FINDINGS = {
@@ -92,6 +93,10 @@ const FINDINGS = {
   LEARNER_WAITS: ['warning', 'member', 'run `raftkv member promote` once it has caught up'],
   SHEDDING_LOAD: ['warning', 'member', 'slow that client down, or give the members more CPU time'],
   LAGGING: ['warning', 'member', 'check its disk and its network'],
+
+  CERTIFICATE_EXPIRES: ['warning', 'certificates', RENEWAL],
+  CERTIFICATE_EXPIRED: ['error', 'certificates', `new connections fail; ${RENEWAL}`],
+  CLIENT_CERTIFICATE_EXPIRES: ['warning', 'certificates', RENEWAL],
 
   VOTERS_DISCONNECTED: ['error', 'voters', 'check their peer URLs and the network between them'],
   VOTERS_EVEN: ['warning', 'voters', 'add or remove a member'],
