@@ -15,10 +15,10 @@ import { encodeLeaseKey } from '../../kv/lease-table.js';
 import { loadState, loadTable, stateWrite } from '../../kv/load.js';
 import type { KvStore, KvWrite } from '../../kv/ports.js';
 import { BLOCK_BYTES, blockKey, blockRemovals, restoreRefused } from '../../kv/restore.js';
-import { beginTimeline, raisedRevision } from '../../kv/timeline.js';
+import { beginTimeline, raisedRevision, restoreTimeMs } from '../../kv/timeline.js';
 import { formatId } from '../../lib/ids.js';
-import type { Logger } from '../../lib/logger.js';
-import type { DescribedMember } from '../../rpc/generated/raftkv.status.js';
+import { type Logger, silentLogger } from '../../lib/logger.js';
+import type { DescribedMember, MemberStatus } from '../../rpc/generated/raftkv.status.js';
 import type { Upload } from '../../rpc/generated/raftkv.store.js';
 import { MalformedMessageError } from '../../rpc/wire.js';
 import { DamageError, NewerFormatError, SnapshotStreamError } from '../../storage/errors.js';
@@ -124,6 +124,17 @@ export function describeShortage(
     }
   }
   return null;
+}
+
+/** The revision after a restore, if the cluster is still at `revision` by then. */
+export function expectedRevision(
+  revision: number,
+  status: MemberStatus | undefined,
+  backup: Census,
+  nowMs: number,
+): number {
+  const timeMs = status ? restoreTimeMs({ ...status, revision }, backup, nowMs) : nowMs;
+  return raisedRevision(Math.max(revision, backup.revision), timeMs, silentLogger);
 }
 
 function isInvalid(thrown: unknown): thrown is Error {

@@ -2,17 +2,15 @@
 import { randomInt } from 'node:crypto';
 import { open, stat } from 'node:fs/promises';
 import { type BackupReading, withBackup } from '../../backup/format/reader.js';
-import { describeShortage } from '../../backup/format/uploaded.js';
+import { describeShortage, expectedRevision } from '../../backup/format/uploaded.js';
 import { nameForSafetyBackup, parseBackupName } from '../../backup/names.js';
 import type { Client } from '../../client/client.js';
 import { ClientError } from '../../client/errors.js';
 import { PART_BYTES, restoreCluster } from '../../client/restore.js';
-import { raisedRevision, restoreTimeMs } from '../../kv/timeline.js';
 import { SystemClock } from '../../lib/clock.js';
 import { asError } from '../../lib/errors.js';
 import { formatId, formatPaddedId } from '../../lib/ids.js';
 import { MIN_FREE_BYTES } from '../../lib/limits.js';
-import { silentLogger } from '../../lib/logger.js';
 import { counted, shownName } from '../../member/status/checks.js';
 import { AuthService } from '../../rpc/generated/etcdserverpb.js';
 import {
@@ -130,8 +128,7 @@ async function describeConsequences(
   const asked = members.find(({ id }) => id === header.memberId)?.status;
   const keys = asked?.keys ?? 0;
   const { revision } = header;
-  const timeMs = asked ? restoreTimeMs({ ...asked, revision }, backup, Date.now()) : Date.now();
-  const raised = raisedRevision(Math.max(revision, backup.revision), timeMs, silentLogger);
+  const raised = expectedRevision(revision, asked, backup, Date.now());
   const names = (some: readonly DescribedMember[]) => some.map(shownName).join(', ');
   const silent = members.filter(({ status }) => status === undefined);
   const lines = [
