@@ -27,7 +27,7 @@ function toFinding({ subject, file, expiresAt, isNeeded }: CertificateInUse): Fi
   const hasExpired = expiresAt <= Date.now();
   const expiry = `${hasExpired ? 'expired' : 'expires'} at ${new Date(expiresAt).toISOString()}`;
   if (file === '') {
-    return finding('CLIENT_CERTIFICATE_EXPIRES', `the client certificate "${subject}" ${expiry}`);
+    return finding('CALLER_CERTIFICATE_EXPIRES', `the client certificate "${subject}" ${expiry}`);
   }
   const code = hasExpired && isNeeded ? 'CERTIFICATE_EXPIRED' : 'CERTIFICATE_EXPIRES';
   return finding(code, `the certificate "${subject}" in ${file} ${expiry}`);

@@ -34,10 +34,11 @@ async function ageingCluster(t: TestContext, title: string) {
   // After a single step of more than 2^31 ms, the event loop of Node.js can sleep until it gets
   // input. Real clocks make no such steps. The connections fail while a member is down.
   const waker = setInterval(() => {
-    for (const { client } of places)
+    for (const { client } of places) {
       connect(client, '127.0.0.1')
         .on('error', () => undefined)
         .end();
+    }
   }, 1_000);
   t.after(() => clearInterval(waker));
   /** Repeats the command until its output matches, because a jump ends connections and terms. */

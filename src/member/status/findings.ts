@@ -96,7 +96,7 @@ const FINDINGS = {
 
   CERTIFICATE_EXPIRES: ['warning', 'certificates', RENEWAL],
   CERTIFICATE_EXPIRED: ['error', 'certificates', `new connections fail; ${RENEWAL}`],
-  CLIENT_CERTIFICATE_EXPIRES: ['warning', 'certificates', RENEWAL],
+  CALLER_CERTIFICATE_EXPIRES: ['warning', 'certificates', RENEWAL],
 
   VOTERS_DISCONNECTED: ['error', 'voters', 'check their peer URLs and the network between them'],
   VOTERS_EVEN: ['warning', 'voters', 'add or remove a member'],
