@@ -17,6 +17,7 @@ export { bytes, CoordinationError, json, text } from './coordination/index.js';
 export type {
   AssignedItem,
   Assignment,
+  Candidate,
   Coordinator,
   Entry,
   Job,

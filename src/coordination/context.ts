@@ -97,8 +97,8 @@ export interface Context {
    * done.
    */
   readonly recordLeases: Set<RecordLease>;
-  /** The leases of released locks, which the next locks can use. */
-  readonly spareLeases: Set<SpareLease>;
+  /** The leases of released locks, which the next locks can use. The latest comes last. */
+  readonly spareLeases: SpareLease[];
   readonly acquisitions: Limiter;
   readonly jobSteps: Limiter;
   /** The open jobs, assignments and elections, by kind and name. */
@@ -169,7 +169,7 @@ export function createContext(options: CreateCoordinatorOptions): Context {
     signal: closing.interrupted,
     additions: new Map(),
     recordLeases: new Set(),
-    spareLeases: new Set(),
+    spareLeases: [],
     acquisitions: new Limiter(clock, MAX_ACQUISITIONS),
     jobSteps: new Limiter(clock, MAX_JOB_STEPS),
     participants: new Map(),

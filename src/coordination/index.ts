@@ -2,7 +2,7 @@
  * `raftkv/client` exports all of these, and `raftkv` the most common ones.
  */
 export type { ConsoleLogger, Logger } from '../lib/logger.js';
-export type { CallMessage, LeaseMessage, LockMessage, WorkMessage } from '../lib/diagnostics.js';
+export type { CallMessage, LeaseMessage, WorkMessage } from '../lib/diagnostics.js';
 export {
   bytes,
   type Codec,

@@ -22,7 +22,7 @@ const RENEWAL_FRACTION = 1 / 3;
 const RETRY_DELAY_MS = 100;
 /** The timeout for revoking a lease. */
 const REVOKE_TIMEOUT_MS = 2_000;
-const MAX_SPARE_LEASES = 2 * MAX_ACQUISITIONS;
+const MAX_SPARE_LEASES = 4 * MAX_ACQUISITIONS;
 
 /** The default lease TTL for locks, elections, registrations and other recipes. */
 const DEFAULT_TTL_MS = 10_000;
@@ -96,15 +96,12 @@ export class Lease implements AsyncDisposable {
    */
   static async reuse(operation: Operation, ttlMs = DEFAULT_TTL_MS, name?: string): Promise<Lease> {
     const { context } = operation;
-    for (const spare of context.spareLeases) {
-      if (!isReusable(context, spare)) {
-        void spare.close();
-      } else if (spare.requestedTtlMs === ttlMs) {
-        removeSpare(context, spare);
-        return new Lease(context, spare, name);
-      }
-    }
-    return Lease.grant(operation, ttlMs, name);
+    const spare = context.spareLeases.findLast(
+      (one) => one.requestedTtlMs === ttlMs && isReusable(context, one),
+    );
+    if (spare === undefined) return Lease.grant(operation, ttlMs, name);
+    removeSpare(context, spare);
+    return new Lease(context, spare, name);
   }
 
   /** The TTL that the server has granted, in milliseconds. */
@@ -269,9 +266,12 @@ async function keepAsSpare(context: Context, grant: Grant, deleteKeys: DeleteKey
   const deadline = clock.now() + REVOKE_TIMEOUT_MS;
   const call = { timeoutMs: REVOKE_TIMEOUT_MS / 3, isUrgent: true };
   const isEmpty = await deleteKeys(call).catch(() => false);
-  if (!isEmpty || spareLeases.size >= MAX_SPARE_LEASES) {
-    return revoke(context, grant.id, deadline - clock.now());
+  if (!isEmpty) return revoke(context, grant.id, deadline - clock.now());
+  // Let unused leases expire. In etcd, each revocation delays the next lock by milliseconds.
+  while (spareLeases[0] && ageInTtls(context, spareLeases[0]) >= 1) {
+    removeSpare(context, spareLeases[0]);
   }
+  if (spareLeases.length >= MAX_SPARE_LEASES) void spareLeases[0]?.close();
   const spare: SpareLease = {
     ...grant,
     async close() {
@@ -279,12 +279,12 @@ async function keepAsSpare(context: Context, grant: Grant, deleteKeys: DeleteKey
       if (ageInTtls(context, spare) < 1) await revoke(context, spare.id);
     },
   };
-  spareLeases.add(spare);
+  spareLeases.push(spare);
   closing.root.open.add(spare);
 }
 
 function removeSpare({ spareLeases, closing }: Context, spare: SpareLease): void {
-  spareLeases.delete(spare);
+  spareLeases.splice(spareLeases.lastIndexOf(spare), 1);
   closing.root.open.delete(spare);
 }
 

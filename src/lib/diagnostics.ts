@@ -38,20 +38,6 @@ export interface WorkMessage {
   readonly error?: unknown;
 }
 
-/** The message of the channels `raftkv:lock:acquired` and `raftkv:lock:ended`. */
-export interface LockMessage {
-  /** What was acquired: a lock, the leadership of an election, or the right to run `once`. */
-  readonly kind: 'lock' | 'election' | 'once';
-  /** The name of what was acquired, including the namespace's prefix. */
-  readonly name: string;
-  /** The fencing token. */
-  readonly token: number;
-  /** The lease ID as 16 hexadecimal digits. */
-  readonly lease: string;
-  /** How long the client waited for the lock (`acquired`) or held it (`ended`), in milliseconds. */
-  readonly durationMs: number;
-}
-
 /** The message of the channel `raftkv:lease:lost`. */
 export interface LeaseMessage {
   /** The lease ID as 16 hexadecimal digits. */
@@ -68,6 +54,4 @@ interface Channel<Message> {
 
 export const callChannel = tracingChannel<object, CallMessage>('raftkv:call');
 export const workChannel = tracingChannel<object, WorkMessage>('raftkv:work');
-export const lockAcquiredChannel: Channel<LockMessage> = channel('raftkv:lock:acquired');
-export const lockEndedChannel: Channel<LockMessage> = channel('raftkv:lock:ended');
 export const leaseLostChannel: Channel<LeaseMessage> = channel('raftkv:lease:lost');

@@ -13,6 +13,11 @@ export abstract class RaftkvError extends Error {
     Object.defineProperty(this.prototype, 'retryable', { value: false, writable: true });
   }
 
+  /** @internal */
+  constructor(message: string, options?: ErrorOptions) {
+    super(message, options);
+  }
+
   /** The name of the class. */
   override get name(): string {
     return this.constructor.name;

@@ -1,16 +1,10 @@
 import assert from 'node:assert/strict';
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { test, type TestContext } from 'node:test';
-import {
-  type CallMessage,
-  json,
-  type LeaseMessage,
-  type LockMessage,
-  type WorkMessage,
-} from '../../src/client.js';
+import { type CallMessage, json, type LeaseMessage, type WorkMessage } from '../../src/client.js';
 import { testCluster } from '../../src/testing/index.js';
 import { settle } from '../manual-clock.js';
-import { codeOf, every, leadOnce, watched, world } from './support.js';
+import { codeOf, every, watched, world } from './support.js';
 
 /* What an application can find out: who holds a lock, what happens, and how old its data are. */
 
@@ -94,25 +88,16 @@ test('the work of each recipe is traced on diagnostics_channel', async (t) => {
   );
 });
 
-test('locks and losses of leases are published on diagnostics_channel', async (t) => {
-  const acquired = messagesOf<LockMessage>(t, 'raftkv:lock:acquired');
-  const ended = messagesOf<LockMessage>(t, 'raftkv:lock:ended');
+test('losses of leases are published on diagnostics_channel', async (t) => {
   const lost = messagesOf<LeaseMessage>(t, 'raftkv:lease:lost');
   const { clock, cluster, join } = await world();
   const { coordinator } = join({ namespace: 'app/' });
-  void leadOnce(coordinator, 'x', () => clock.sleep(100));
-  await settle();
-  const waiting = coordinator.lock('x');
-  await clock.run(100);
-  const lock = await waiting;
+  const lock = await coordinator.lock('x');
   await coordinator.once('y', () => 0);
   await clock.run(150);
   await cluster.client.leaseRevoke(lock.lease.leaseId);
   await settle();
   await lock.release();
-  const summary = ({ kind, name, durationMs }: LockMessage) => `${kind} ${name} ${durationMs}`;
-  assert.deepEqual(acquired.map(summary), ['election app/x 0', 'lock app/x 100', 'once app/y 0']);
-  assert.deepEqual(ended.map(summary), ['election app/x 100', 'once app/y 0', 'lock app/x 150']);
   assert.deepEqual(lost, [{ lease: lock.lease.id, error: lock.signal.reason as unknown }]);
 });
 

@@ -296,3 +296,15 @@ test('a burst of locks does not take a lease for each', async () => {
   await coordinator.close();
   assert.equal(cluster.leases.size, 0);
 });
+
+test('the first lock after a burst and a pause does not wait for revocations', async () => {
+  const { clock, cluster, join } = await world();
+  const { coordinator, channel } = join();
+  await Promise.all([...'abc'].map((name) => coordinator.withLock(name, () => {})));
+  await clock.run(5_000);
+  channel.requests.length = 0;
+  await coordinator.withLock('a', () => {});
+  assert.deepEqual(channel.requests, ['LeaseGrant', 'Txn', 'Txn']);
+  await coordinator.close();
+  assert.equal(cluster.leases.size, 0);
+});

@@ -69,7 +69,7 @@ class CandidateRunner extends Participant {
   ) {
     super(context, 'election', name);
     const { value = '', ttlMs } = options;
-    const wanted = { ...exclusiveLock(name), kind: 'election', value } as const;
+    const wanted = { ...exclusiveLock(name), value };
     this.repeat(async ({ signal }) => {
       const lock = await acquire(this.context, wanted, { ttlMs, signal });
       // Releasing the lock also ends the term.

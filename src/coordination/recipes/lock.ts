@@ -1,7 +1,6 @@
 import { hasReason } from '../../client/errors.js';
 import { opDelete } from '../../client/messages.js';
 import type { Bytes, KeyValue, Txn } from '../../client/types.js';
-import { lockAcquiredChannel, lockEndedChannel, type LockMessage } from '../../lib/diagnostics.js';
 import { onAbort } from '../../lib/on-abort.js';
 import { is, type Rules } from '../../lib/options.js';
 import { CALL, checkCall } from '../arguments.js';
@@ -79,7 +78,6 @@ const WATCH_DELAY_MS = 100;
 
 /** Describes the lock that a client wants to acquire. */
 interface Wanted {
-  readonly kind: LockMessage['kind'];
   readonly name: string;
   /** The key of the client is `<queue>/<lease id>`. */
   readonly queue: string;
@@ -94,7 +92,7 @@ interface Wanted {
 
 export function exclusiveLock(name: string): Wanted {
   const value = endsLikeMode(name) ? PLAIN_LOCK_VALUE : '';
-  return { kind: 'lock', name, queue: name, value, blockers: candidateKeys(name), permits: 1 };
+  return { name, queue: name, value, blockers: candidateKeys(name), permits: 1 };
 }
 
 /**
@@ -126,15 +124,13 @@ export class Lock implements AsyncDisposable {
   /**
    * @param position this client's key, and a revision at which the key was read. The read must have
    *   happened after the lease was granted
-   * @param askedAt the clock reading (ms) at which the client began to wait for the lock
    * @internal
    */
   constructor(
     context: Context,
-    { kind, name, isFinite }: Pick<Wanted, 'kind' | 'name' | 'isFinite'>,
+    { name, isFinite }: Pick<Wanted, 'name' | 'isFinite'>,
     lease: Lease,
     position: Pick<QueuePosition, 'key' | 'createRevision' | 'revision'>,
-    askedAt: number,
     release = () => lease.close(),
   ) {
     this.name = name;
@@ -142,20 +138,16 @@ export class Lock implements AsyncDisposable {
     this.token = position.createRevision;
     this.ownLease = lease;
     this.#release = release;
-    const { closing, clock } = context;
-    const acquiredAt = clock.now();
-    const held = { kind, name: context.prefix + name, token: this.token, lease: lease.id };
-    lockAcquiredChannel.publish({ ...held, durationMs: acquiredAt - askedAt });
+    const { closing } = context;
     const stop = () => this.#stop.abort(closing.begun.reason);
     const cancelGrace = closing.afterGrace(stop);
     const removeListener = isFinite ? undefined : onAbort(closing.interrupted, stop);
     onAbort(lease.signal, () => {
       cancelGrace();
       removeListener?.();
-      lockEndedChannel.publish({ ...held, durationMs: clock.now() - acquiredAt });
       this.#stop.abort(lease.signal.reason);
     });
-    closing.waitFor({ name: held.name, isFinite }, lease.signal);
+    closing.waitFor({ name: context.prefix + name, isFinite }, lease.signal);
     this.#watchKey(context, position.revision).catch((thrown: unknown) => {
       // The lock counts as lost if its key cannot be watched, unless the coordinator is closed. A
       // closed coordinator ends the watch on purpose and revokes the lease itself.
@@ -381,7 +373,7 @@ export async function acquire(
       const position = await waitInQueue(context, wait, wanted, queued);
       lease.throwIfLost();
       context.signal.throwIfAborted();
-      return new Lock(context, wanted, lease, position, wait.startedAt, release);
+      return new Lock(context, wanted, lease, position, release);
     } catch (thrown) {
       const leaving = queued?.release();
       // After a timeout, wait until the key is deleted. Otherwise the caller's next attempt could

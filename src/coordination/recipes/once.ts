@@ -163,9 +163,7 @@ function claimUnlessDone(
       const lease = await Lease.grant(operation, options.ttlMs, key);
       let lock: Lock | undefined;
       try {
-        lock = await tryToClaim(operation, key, lease, wait.startedAt).catch(
-          ignoreReason('LEASE_NOT_FOUND'),
-        );
+        lock = await tryToClaim(operation, key, lease).catch(ignoreReason('LEASE_NOT_FOUND'));
       } finally {
         if (lock === undefined) void lease.close();
       }
@@ -197,7 +195,6 @@ async function tryToClaim(
   operation: Operation,
   key: string,
   lease: Lease,
-  askedAt: number,
 ): Promise<Lock | undefined> {
   const { context } = operation;
   const { leaseId } = lease;
@@ -214,7 +211,7 @@ async function tryToClaim(
   const [kv] = rangeResult(responses.at(-1));
   if (kv?.lease !== leaseId || lease.signal.aborted) return undefined;
   const position = { ...kv, revision: header.revision };
-  return new Lock(context, { kind: 'once', name: key, isFinite: true }, lease, position, askedAt);
+  return new Lock(context, { name: key, isFinite: true }, lease, position);
 }
 
 /**

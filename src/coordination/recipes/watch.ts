@@ -236,7 +236,7 @@ export const WAIT: Rules<WaitOptions> = { waitMs: is.number, ...CALL };
 
 /** The time limits of a call that waits for other clients. */
 export class Wait {
-  readonly startedAt: number;
+  readonly #startedAt: number;
 
   /**
    * @param what the start of the error message that is used when `waitMs` has passed, such as
@@ -247,11 +247,11 @@ export class Wait {
     private readonly options: WaitOptions,
     private readonly what: string,
   ) {
-    this.startedAt = context.clock.now();
+    this.#startedAt = context.clock.now();
   }
 
   get leftMs(): number {
-    return this.startedAt + (this.options.waitMs ?? Infinity) - this.context.clock.now();
+    return this.#startedAt + (this.options.waitMs ?? Infinity) - this.context.clock.now();
   }
 
   /**
