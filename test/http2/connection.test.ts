@@ -42,6 +42,9 @@ test('a draining connection refuses new calls, completes open ones and closes', 
   const client = await dial();
   client.send(opening, callOf(1, HELD), openCall(3, STREAM), callOf(5, WAIT), openCall(7, HELD));
   await until('the first call has begun', () => replies.length === 1);
+  // The server may need several turns for these frames. It answers the ping after all of them.
+  client.send(frame(PING, 0, 0, Buffer.alloc(8)));
+  await client.until(() => client.frames.some(({ type }) => type === PING));
   const closed = server.close(60_000);
   for (const stream of [3, 5]) {
     const { status, message } = await client.outcome(stream);
