@@ -22,6 +22,8 @@ import { ClientError } from './errors.js';
 /** After a short call was cancelled or has timed out, the server gets this long to answer it. */
 const RESET_DELAY_MS = 1_000;
 const MAX_RESETS = 100;
+/** HTTP/2 has stream IDs for 2^30 calls, and grpc-js does not reconnect when they run out. */
+const MAX_CALLS = 2 ** 28;
 /** The header `grpc-timeout` has at most eight digits. */
 const MAX_HEADER_TIMEOUT_MS = 99_999_999;
 
@@ -38,17 +40,18 @@ export class GrpcConnection {
   readonly #deadlines = new Deadlines(this.#clock);
   /** For each call in flight, a function that ends it if it is movable. */
   readonly #calls = new Set<() => void>();
+  #startedCalls = 0;
   #resets = 0;
   #isRetired = false;
 
   /**
    * @param closed cancels all calls
-   * @param onTooManyResets asks for a replacement of this connection
+   * @param requestReplacement is called after too many resets or calls
    */
   constructor(
     createClient: (socketSignal: AbortSignal) => grpc.Client,
     private readonly closed: AbortSignal,
-    private readonly onTooManyResets: () => void,
+    private readonly requestReplacement: () => void,
   ) {
     this.#client = createClient(this.#sockets.signal);
   }
@@ -161,6 +164,7 @@ export class GrpcConnection {
       if (isMovable) abandon(MOVED);
     };
     this.#calls.add(move);
+    if (++this.#startedCalls % MAX_CALLS === 0) this.requestReplacement();
     return () => {
       this.#deadlines.delete(timer);
       removeCloseListener();
@@ -177,7 +181,7 @@ export class GrpcConnection {
   #reset(active: grpc.Call): void {
     active.cancel();
     setImmediate(() => active.cancel());
-    if (++this.#resets % MAX_RESETS === 0 && !this.#isRetired) this.onTooManyResets();
+    if (++this.#resets % MAX_RESETS === 0 && !this.#isRetired) this.requestReplacement();
   }
 }
 

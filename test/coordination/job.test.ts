@@ -249,7 +249,9 @@ test('a job that ticks every second has a constant number of keys and leases', a
   coordinator.job('j', every(1_000), () => ticks++);
   for (let second = 0; second < seconds; second += 10) {
     await clock.run(10_000);
-    assert.deepEqual([(await cluster.keys()).length, cluster.leases.size], [2, 1]);
+    assert.equal((await cluster.keys()).length, 2);
+    // A lease is reused for a third of its TTL, and then expires.
+    assert.ok(cluster.leases.size <= 3, `${cluster.leases.size} leases`);
     await cluster.compact();
     channel.requests.length = 0;
   }
