@@ -14,6 +14,12 @@ import { memberHome, startLeader } from './support.js';
 
 const LARGE_PUT = PutRequest.encode({ key: 'k', value: Buffer.alloc(256 * 1024) });
 
+/** A call with a deadline, at a member that is short of memory and therefore limits its queues. */
+function callOf(user: string | null, connection: number): RequestContext {
+  const owner = new Owner(user, 'a', connection);
+  return { budget: { ...MEMBER_BUDGET, owner, mayGrow: false }, remainingMs: 7000 };
+}
+
 const requests: Record<string, (member: Member, call: RequestContext) => Promise<unknown>> = {
   writes: (member, call) =>
     promised((done) => member.propose(CommandKind.put, LARGE_PUT, call, done)),
@@ -27,9 +33,9 @@ for (const [kind, request] of Object.entries(requests)) {
     const { member } = await (await memberHome(t, [1n, 2n, 3n])).start();
     const refused = new Set<string>();
     const send = (user: string, connection: number): void =>
-      void request(member, {
-        budget: { ...MEMBER_BUDGET, owner: new Owner(user, 'a', connection) },
-      }).catch(({ code }: MemberError) => code === 'MEMBER_TOO_MANY_REQUESTS' && refused.add(user));
+      void request(member, callOf(user, connection)).catch(
+        ({ code }: MemberError) => code === 'MEMBER_TOO_MANY_REQUESTS' && refused.add(user),
+      );
     for (let round = 0; round < 1000 && refused.size === 0; round++) {
       for (let connection = 0; connection < 100; connection++) send('bob', connection);
       await settle();
@@ -43,7 +49,7 @@ for (const [kind, request] of Object.entries(requests)) {
 /** Sends puts, and returns a list that gets `done` or the code of the error for each. */
 function putsOf(member: Member, user: string | null, count: number): string[] {
   const outcomes: string[] = [];
-  const call = { budget: { ...MEMBER_BUDGET, owner: new Owner(user, 'a', 1) } };
+  const call = callOf(user, 1);
   for (let sent = 0; sent < count; sent++) {
     member.propose(CommandKind.put, LARGE_PUT, call, (error) =>
       outcomes.push((error as MemberError | null)?.code ?? 'done'),
