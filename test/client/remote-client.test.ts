@@ -24,7 +24,8 @@ test('sends writes to the reachable endpoints, and omits an absent range end', a
   await client.get('k', { rangeEnd: 'l' });
   // etcd 3.4 treats an empty range end as no upper bound.
   const sent = unary.mock.calls.map((call) => Buffer.from(call.arguments[1]).toString('hex'));
-  assert.deepEqual(sent.slice(-3), ['0a016b', '0a016b', '0a016b12016c']);
+  // The probes of the other endpoint are empty.
+  assert.deepEqual(sent.filter(Boolean).slice(-3), ['0a016b', '0a016b', '0a016b12016c']);
 });
 
 test('a write whose stream the server refuses was not applied, and may be repeated', async (t) => {
