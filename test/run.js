@@ -3,6 +3,7 @@
 //   node test/run.js --slow                the *.slow.test.ts that `.ci/run` runs
 //   node test/run.js --nightly             those that `.ci/run nightly` runs
 //   node test/run.js --clients             those that download and build other programs
+//   node test/run.js --repetition          those that repeat each call of the library
 //   node test/run.js kv raft/log.test.ts   folders and files of all kinds
 //   node test/run.js lease                 the files with this word in their name or in a title
 // Quick tests share a process per folder. Slow ones have a process for each file. Other options go
@@ -21,13 +22,12 @@ const root = dirname(fileURLToPath(import.meta.url));
 const project = dirname(root);
 /** A process that takes longer fails, so that a test which hangs does not block the others. */
 const PROCESS_TIMEOUT_MS = 480_000;
-const CLIENTS_TIMEOUT_MS = 3_600_000;
+const LONG_TIMEOUT_MS = 3_600_000;
 /**
  * Slow tests that repeat with more seeds, or with real processes, what other tests check. Folders
  * and files, the longest first.
  */
 const NIGHTLY = [
-  'repetition',
   'cluster/rollback.slow.test.ts',
   'power-failure',
   'cluster/self-managed.slow.test.ts',
@@ -67,7 +67,7 @@ const LONGEST = [
   'package',
   'member',
 ];
-const KINDS = ['--quick', '--slow', '--nightly', '--clients'];
+const KINDS = ['--quick', '--slow', '--nightly', '--clients', '--repetition'];
 
 const isSlow = (file) => file.endsWith('.slow.test.ts');
 /** The path of a test below this folder, with slashes on all systems. */
@@ -79,6 +79,7 @@ function kindOf(file) {
   const place = placeOf(file);
   if (!isSlow(file)) return '--quick';
   if (isWithin(place, 'clients')) return '--clients';
+  if (isWithin(place, 'repetition')) return '--repetition';
   return NIGHTLY.some((nightly) => isWithin(place, nightly)) ? '--nightly' : '--slow';
 }
 
@@ -159,7 +160,8 @@ if (files.some(isSlow) && !findEtcd()) {
 // Tests wait for the disk. Slow ones spend about half of their time on elections and timeouts.
 const concurrency = availableParallelism() + (files.some(isSlow) ? 2 : 1);
 const flags = [`--concurrency=${concurrency}`, `--timeout=${PROCESS_TIMEOUT_MS}`, ...options];
-if (kinds.includes('--clients')) flags.push('--concurrency=1', `--timeout=${CLIENTS_TIMEOUT_MS}`);
+if (kinds.includes('--clients')) flags.push('--concurrency=1', `--timeout=${LONG_TIMEOUT_MS}`);
+if (kinds.includes('--repetition')) flags.push(`--timeout=${LONG_TIMEOUT_MS}`);
 try {
   const { status } = spawnSync(
     process.execPath,
