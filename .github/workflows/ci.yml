@@ -34,7 +34,7 @@ jobs:
       - name: Install the programs that slow tests use
         run: |
           sudo apt-get update
-          sudo apt-get install -y --no-install-recommends age faketime strace nginx-light
+          sudo apt-get install -y --no-install-recommends age faketime strace nginx-light spin
           node test/etcd.js
       - if: github.event_name != 'schedule'
         run: .ci/run
