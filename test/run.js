@@ -43,6 +43,7 @@ const NIGHTLY = [
   'simulation/self-managed/mutations.slow.test.ts',
   'simulation/self-managed/mistakes.slow.test.ts',
   'simulation/self-managed/seeds.slow.test.ts',
+  'simulation/model-mutations.slow.test.ts',
   'names',
   'cluster/ageing.slow.test.ts',
   'backup/guide.slow.test.ts',

@@ -1,43 +1,8 @@
-import assert from 'node:assert/strict';
-import { test } from 'node:test';
 import { Member } from '../../src/member/member.js';
 import { quorumReached } from '../../src/raft/configuration.js';
 import { override, raftOf } from './inspect.js';
-import { calm, type Profile } from './profile.js';
-import { runSeed } from './run-seed.js';
-import { type InvariantName, InvariantViolation } from './violation.js';
-
-/**
- * A known bug, built into the members from outside, so that a check which no longer works is
- * noticed.
- */
-interface Mutation {
-  /** Continues "a member that". */
-  readonly name: string;
-  readonly violates: InvariantName;
-  /**
-   * Conditions in which at least every third seed shows the bug. So the bug still shows within
-   * MAX_SEEDS after any change of the code.
-   */
-  readonly profile?: Partial<Profile>;
-  readonly mutate: (member: Member) => void;
-}
-
-const MAX_SEEDS = 30;
-
-const failingLeaders: Partial<Profile> = {
-  raft: { ...calm.raft, electionTimeoutMs: 100, heartbeatIntervalMs: 25, maxAppendBytes: 1 },
-  network: { ...calm.network, meanDelayMs: 5, loss: 0.05 },
-  faults: { 'crash leader': 1_500, 'isolate leader': 1_500 },
-};
-const membership = {
-  thinkMs: 50,
-  minVoters: 3,
-  maxVoters: 5,
-  isStrict: false,
-  maxStartMs: 10,
-  lostDisks: 0,
-};
+import { failingLeaders, membership, type Mutation, testMutations } from './mutation.js';
+import { calm } from './profile.js';
 
 const mutations: readonly Mutation[] = [
   {
@@ -204,14 +169,4 @@ function dropRenewals(member: Member): void {
   }));
 }
 
-for (const { name, violates, profile, mutate } of mutations) {
-  test(`the simulator detects a member that ${name}`, async () => {
-    for (let seed = 1; seed <= MAX_SEEDS; seed++) {
-      const error = await runSeed({ seed, mutate, profile: { ...calm, ...profile } }).catch(
-        (thrown: unknown) => thrown,
-      );
-      if (error instanceof InvariantViolation && error.invariant === violates) return;
-    }
-    assert.fail(`no violation of "${violates}" in ${MAX_SEEDS} seeds`);
-  });
-}
+testMutations(mutations);
