@@ -3,11 +3,12 @@
  * the OpenTelemetry SDK that your application has started.
  * Run it: npm install prom-client @opentelemetry/api && npx tsx examples/observability.ts
  */
-import { subscribe } from 'node:diagnostics_channel';
+import type { AsyncLocalStorage } from 'node:async_hooks';
+import { channel, subscribe } from 'node:diagnostics_channel';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { SpanStatusCode, trace } from '@opentelemetry/api';
+import { context, SpanStatusCode, trace } from '@opentelemetry/api';
 import { Histogram, register } from 'prom-client';
 import { startNode } from 'raftkv';
 import type { WorkMessage } from 'raftkv/client';
@@ -20,21 +21,34 @@ const seconds = new Histogram({
 });
 const finishers = new WeakMap<WorkMessage, () => void>();
 
-subscribe('tracing:raftkv:work:start', (message) => {
-  const work = message as WorkMessage;
+function run(work: WorkMessage, callWork: () => unknown): unknown {
   const { kind, name, token, attempt, item } = work;
   const attributes = { name, token, attempt, item, tick: work.tick?.toISOString() };
   const span = trace.getTracer('raftkv').startSpan(`raftkv ${kind}`, { attributes });
   // The names of locks and of `once` often contain IDs, which would create too many time series.
   const stopTimer = seconds.startTimer({ kind, name: ['lock', 'once'].includes(kind) ? '' : name });
   finishers.set(work, () => {
-    stopTimer({ outcome: 'error' in work ? 'failure' : 'success' });
-    if ('error' in work) {
+    const outcome = outcomeOf(work);
+    stopTimer({ outcome });
+    if (outcome === 'failure') {
       span.setStatus({ code: SpanStatusCode.ERROR, message: String(work.error) });
     }
     span.end();
   });
-});
+  // The spans that the work creates become children of this one.
+  return context.with(trace.setSpan(context.active(), span), callWork);
+}
+
+function outcomeOf(work: WorkMessage): string {
+  if (!('error' in work)) return 'success';
+  // Node's APIs wrap the reason of a signal in an AbortError.
+  const { cause = work.error } = Object(work.error) as Error;
+  const { code = '' } = Object(cause) as { code?: string };
+  return ['COORDINATION_CLOSED', 'COORDINATION_REASSIGNED'].includes(code) ? 'stopped' : 'failure';
+}
+
+// The channel calls the work inside the method `run` of each store.
+channel('tracing:raftkv:work:start').bindStore({ run } as AsyncLocalStorage<WorkMessage>);
 subscribe('tracing:raftkv:work:asyncEnd', (work) => finishers.get(work as WorkMessage)?.());
 
 const dataDir = await mkdtemp(join(tmpdir(), 'raftkv-observability-'));

@@ -150,3 +150,11 @@ test('a test cluster rejects unknown options too', async () => {
   );
   assert.throws(() => cluster.coordinator(0, UNKNOWN), { code: 'COORDINATION_BAD_ARGUMENT' });
 });
+
+test('a renamed option of job names its replacement', async () => {
+  const { coordinator } = (await world()).join();
+  assert.throws(
+    () => coordinator.job('j', () => null, work, { timeoutMs: 1 } as never),
+    /is now maxRunMs/,
+  );
+});

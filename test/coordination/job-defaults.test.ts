@@ -80,7 +80,10 @@ test('after three days only the latest tick runs, and learns the last completed 
     [undefined, minute(1)],
     [minute(1), minute(72 * 60 + 1)],
   ]);
-  assert.deepEqual(log.with('a job is behind its schedule')[0]?.['dueSince'], minute(2));
+  assert.deepEqual(
+    log.with('a job skips missed ticks, and runs only the latest')[0]?.['dueSince'],
+    minute(2),
+  );
 });
 
 for (const options of [{}, { catchUp: 'all' }] as const) {

@@ -206,8 +206,8 @@ export class JobRunner extends Participant {
       const list = (times: readonly number[]) => times.map(formatTime).join(', ') || 'none';
       report(
         'the replicas of a job have different schedules',
-        `the next ticks are ${list(ticks.upcoming(cursor))} here, ` +
-          `but ${list(upcoming)} on ${host}: ` +
+        `the next ticks are ${list(ticks.upcoming(cursor))} in this process, ` +
+          `but ${list(upcoming)} in another one on ${host}: ` +
           'both schedules run until all replicas have the same schedule and time zone',
       );
     }
@@ -293,7 +293,11 @@ export class JobRunner extends Participant {
       context.logger.warn(fields, 'an attempt to run a tick has reported no result');
     }
     if (step.lateSince !== undefined) {
-      this.#warn({ dueSince: toDate(step.lateSince), tick }, 'a job is behind its schedule');
+      const message =
+        step.lateSince < step.tick
+          ? 'a job skips missed ticks, and runs only the latest'
+          : 'a job is behind its schedule';
+      this.#warn({ dueSince: toDate(step.lateSince), tick }, message);
     }
     // A tick in the future was run by a replica with a wrong clock.
     const completed = state.lastSuccess?.tick;

@@ -17,7 +17,10 @@ export interface JobStatus {
   readonly lastFailure: TickStatus | undefined;
   /** The ticks that a replica is running now. */
   readonly running: readonly TickStatus[];
-  /** The ticks that wait for another attempt, or that `retry` or `runNow` has requested. */
+  /**
+   * The ticks that `retry` or `runNow` has requested, and those whose attempt has failed. The next
+   * available replica runs them, or gives up on them if they have no attempt left.
+   */
   readonly pending: readonly TickStatus[];
   /** The latest 100 ticks that were given up. */
   readonly failed: readonly TickStatus[];

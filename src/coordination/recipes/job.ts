@@ -31,6 +31,8 @@ import { type JobStatus, readJobStatus } from './job-status.js';
 /** There is a limit because each replica reads all pending ticks after each change. */
 const MAX_PENDING_TICKS = 1_000;
 
+const RENAMED = { timeoutMs: 'maxRunMs', overlap: "catchUp: 'latest' or 'all'" };
+
 const TICK = rule('a valid Date', (value) => isDate(value) && !isNaN(value.getTime()));
 
 /** This replica's participation in a job. It runs ticks until it is closed. */
@@ -47,6 +49,9 @@ export class Job implements AsyncDisposable {
     work: (run: JobRun) => unknown,
     options: JobOptions = {},
   ) {
+    for (const [old, replacement] of Object.entries(RENAMED)) {
+      if (old in Object(options)) throw badArgument(`option ${old} of job is now ${replacement}`);
+    }
     checkCall('job', { name, schedule, work }, options, JOB);
     this.#runner = new JobRunner(context, name, work, toPolicy(schedule, options));
     this.#context = untilClosed(context);
