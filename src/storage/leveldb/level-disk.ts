@@ -145,7 +145,8 @@ export class LevelDisk implements Disk {
         writeBufferSize: Math.floor(this.bufferScale * bufferBytes),
         createIfMissing: create,
       });
-      await retryForDescriptor(() => level.open());
+      // Do not retry a recovery, because LevelDB discards a write-ahead log that it cannot open.
+      await (create ? retryForDescriptor(() => level.open()) : level.open());
       // In Node.js, `Level` is the class from the package `classic-level`.
       return level as BufferLevel;
     };

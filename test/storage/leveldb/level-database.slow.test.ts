@@ -9,7 +9,7 @@ import { StorageError } from '../../../src/raft/errors.js';
 import { DamageError } from '../../../src/storage/errors.js';
 import { KvStoreOnDisk } from '../../../src/storage/kv-store.js';
 import { LevelDatabase, storageFailure } from '../../../src/storage/leveldb/level-database.js';
-import { openDataDirectory } from '../../../src/storage/leveldb/level-disk.js';
+import { LevelDisk, openDataDirectory } from '../../../src/storage/leveldb/level-disk.js';
 import { put, temporaryDirectory } from '../fixtures.js';
 import { recordSyncs } from './syncs.js';
 
@@ -139,4 +139,15 @@ test('a read error counts as damage, which a peer can repair, and a write error 
   const thrown = new Error('IO error: /db/000005.ldb: Input/output error');
   assert.ok(storageFailure('/db', 'read', thrown) instanceof DamageError);
   assert.ok(storageFailure('/db', 'written', thrown) instanceof StorageError);
+});
+
+test('does not retry the recovery of a database while file descriptors are scarce', async (t) => {
+  const disk = new LevelDisk(await temporaryDirectory(t));
+  const native = ClassicLevel.prototype as unknown as { _open(): Promise<void> };
+  const open = t.mock.method(native, '_open').mock;
+  const fail = () => Promise.reject(new Error('IO error: Too many open files'));
+  open.mockImplementationOnce(fail);
+  await (await disk.open('kv', { create: true })).close();
+  open.mockImplementationOnce(fail);
+  await assert.rejects(disk.open('kv', { create: false }), /Too many open files/);
 });
