@@ -137,6 +137,8 @@ export class Admission {
   ) as Record<keyof typeof CAPACITIES, Lane>;
   /** The number of refused requests, over all lanes. */
   refusedCount = 0;
+  /** These connections are never paused, because their renewals would wait behind their writes. */
+  readonly leaseHolders = new WeakSet<Owner>();
   #refusedOwner = MEMBER;
   readonly #refusals = new Refusals();
 
@@ -312,8 +314,9 @@ class Lane {
   }
 
   /** A client that sends writes with a long timeout, or none, is slowed down instead of refused. */
-  #mayPause({ timeoutMs }: Waiter): boolean {
-    const { lanes, options } = this.admission;
+  #mayPause({ budget, timeoutMs }: Waiter): boolean {
+    const { lanes, options, leaseHolders } = this.admission;
+    if (leaseHolders.has(budget.owner)) return false;
     return this === lanes.writes && timeoutMs > options.requestTimeoutMs;
   }
 

@@ -214,7 +214,12 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
 
   /** Checks all deadlines and timeouts. The server calls this regularly. */
   check(now: number): void {
-    if (this.#stream.isPaused()) this.#pauseOrResume();
+    if (this.#stream.isPaused()) {
+      // Read one chunk despite a backlog. grpc-go closes a connection that accepts no data for as
+      // long as its keepalive timeout (TCP_USER_TIMEOUT).
+      if (!this.#hasInput() && this.memory.mayGrow) this.#stream.resume();
+      else this.#pauseOrResume();
+    }
     if (!this.#isExpiring && this.#hasLateCall(now)) this.#endLateCalls(now);
     const { keepaliveIntervalMs, keepaliveTimeoutMs } = this.server;
     const isLost = this.#pingedAt > 0 && now - this.#pingedAt >= keepaliveTimeoutMs;

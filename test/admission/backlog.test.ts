@@ -1,16 +1,20 @@
 import assert from 'node:assert/strict';
-import { test } from 'node:test';
+import { test, type TestContext } from 'node:test';
+import { MAX_WEIGHT } from '../../src/admission/admission.js';
+import { Owner } from '../../src/admission/callers.js';
 import { MemoryBudget } from '../../src/admission/memory-budget.js';
 import { clientServices } from '../../src/api/services.js';
 import { silentLogger } from '../../src/lib/logger.js';
 import { defaultRaftOptions } from '../../src/raft/options.js';
-import { KVService } from '../../src/rpc/generated/etcdserverpb.js';
+import { KVService, LeaseService } from '../../src/rpc/generated/etcdserverpb.js';
+import { MEMBER_BUDGET } from '../../src/rpc/handlers.js';
 import { serveTest } from '../http2/served.js';
 import { stopTime } from '../manual-clock.js';
 import { startLeader } from '../member/support.js';
 import { GrpcConnection } from '../wire/grpc-connection.js';
 
-test('slows down a burst of puts that exceeds the memory budget, and refuses none', async (t) => {
+/** Connects to a member with a small memory budget, at which no request times out. */
+async function connect(t: TestContext) {
   const raft = { ...defaultRaftOptions, maxUncommittedBytes: 400_000 };
   const { member, clock } = await startLeader(t, { raft });
   stopTime(t);
@@ -21,11 +25,49 @@ test('slows down a burst of puts that exceeds the memory budget, and refuses non
   const connection = await GrpcConnection.open('127.0.0.1', Number(hostAndPort.split(':')[1]));
   const { path, request } = KVService.Put;
   const put = request.encode({ key: 'k', value: Buffer.alloc(50_000) });
+  return {
+    connection,
+    burst: (length: number) =>
+      Promise.all(Array.from({ length }, () => connection.call(path, put, 300_000))),
+    /** Fills the lane with another client's write that never ends. */
+    stallWrites: () => {
+      const call = { budget: { ...MEMBER_BUDGET, owner: new Owner('', 'other', 0) } };
+      assert.ok(member.admission.lanes.writes.tryEnter(call, 2 * MAX_WEIGHT, clock.now()));
+    },
+    close: () => {
+      connection.close();
+      frozen.mock.restore();
+    },
+  };
+}
 
-  const replies = await Promise.all(
-    Array.from({ length: 100 }, () => connection.call(path, put, 300_000)),
-  );
-  connection.close();
-  frozen.mock.restore();
+test('slows down a burst of puts that exceeds the memory budget, and refuses none', async (t) => {
+  const { burst, close } = await connect(t);
+  const replies = await burst(100);
+  close();
   assert.deepEqual(new Set(replies.map(({ message }) => message)), new Set(['']));
 });
+
+test('keeps reading slowly from a connection whose writes are stalled', async (t) => {
+  const { connection, burst, stallWrites, close } = await connect(t);
+  stallWrites();
+  void burst(12);
+  const { path, request } = KVService.Range;
+  const reply = await connection.call(path, request.encode({ key: 'k', serializable: true }));
+  close();
+  assert.equal(reply.status, 0, reply.message);
+});
+
+for (const first of [LeaseService.LeaseGrant, LeaseService.LeaseKeepAlive]) {
+  test(`answers a renewal behind stalled puts after a call of ${first.path}`, async (t) => {
+    const { connection, burst, stallWrites, close } = await connect(t);
+    const lease = { ID: 1n, TTL: 60 };
+    await connection.call(first.path, first.request.encode(lease));
+    stallWrites();
+    void burst(100);
+    const { path, request } = LeaseService.LeaseKeepAlive;
+    const reply = await connection.call(path, request.encode(lease));
+    close();
+    assert.equal(reply.status, 0, reply.message);
+  });
+}

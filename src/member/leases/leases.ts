@@ -69,6 +69,7 @@ export class Leases {
    * @param id the id of the new lease, or 0n to let the member choose one
    */
   async grant(ttlSeconds: number, id: LeaseId, call: RequestContext = {}): Promise<LeaseGranted> {
+    if (call.budget) this.context.admission.leaseHolders.add(call.budget.owner);
     const { electionTimeoutMs, maxLeasesPerUser = 0 } = this.context;
     // As in etcd, a lease lasts at least 1.5 election timeouts, so that it outlives an election.
     const minimum = Math.ceil((1.5 * electionTimeoutMs) / 1000);
@@ -93,6 +94,7 @@ export class Leases {
    * Renews the lease at the leader. The caller needs write permission for the keys of the lease.
    */
   async keepAlive(id: LeaseId, call: RequestContext = {}): Promise<LeaseRenewed> {
+    if (call.budget) this.context.admission.leaseHolders.add(call.budget.owner);
     const kv = this.context.kv();
     const permissions = kv.permissionsFor(call.caller ?? null);
     permissions?.checkUser();
