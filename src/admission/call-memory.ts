@@ -14,7 +14,7 @@ export interface ChargedConnection {
 export class CallMemory {
   #chargedBytes = 0;
   /** The part of `#chargedBytes` that `hold` has charged. */
-  #heldBytes = 0;
+  requestBytes = 0;
   /** The reply size that the handler last passed to `hasRoom`. */
   #wantedBytes = 0;
   #isOver = false;
@@ -62,8 +62,8 @@ export class CallMemory {
    * budget, the call may be rejected.
    */
   hold(bytes: number): void {
-    const more = bytes - this.#heldBytes;
-    this.#heldBytes = bytes;
+    const more = bytes - this.requestBytes;
+    this.requestBytes = bytes;
     if (more !== 0) this.charge(more);
   }
 

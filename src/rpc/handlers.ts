@@ -57,6 +57,8 @@ export interface CallBudget {
    * false if the client already holds too much memory.
    */
   readonly mayGrow: boolean;
+  /** The size of the client's request, which stays in memory until the handler ends. */
+  readonly requestBytes: number;
   /**
    * Reports that the caller has valid credentials. Until this is called, the caller's connection
    * may use only a little memory.
@@ -96,6 +98,7 @@ export const MEMBER_BUDGET: CallBudget = {
   owner: MEMBER,
   isCancelled: false,
   mayGrow: true,
+  requestBytes: 0,
   onAuthenticated() {},
   charge() {},
   hasRoom: () => true,

@@ -3,6 +3,7 @@
 import type { TestContext } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import { gzipSync } from 'node:zlib';
+import { Admission } from '../../src/admission/admission.js';
 import { MemoryBudget } from '../../src/admission/memory-budget.js';
 import { clientServices } from '../../src/api/services.js';
 import { silentLogger } from '../../src/lib/logger.js';
@@ -36,7 +37,7 @@ export const GZIP = ['grpc-encoding', 'gzip'] as const;
 const usedBytes = () => bufferBytes() + process.memoryUsage().heapUsed;
 
 /** A request for any method. Each method takes the fields that it has. */
-function requestOf(method: Method, key: string, value: Buffer): Buffer {
+function requestOf(method: Method, key: string, value: Buffer, overrides = {}): Buffer {
   return method.request.encode({
     key,
     value,
@@ -52,16 +53,25 @@ function requestOf(method: Method, key: string, value: Buffer): Buffer {
     leader: { key, rev: 1, lease: 1n },
     success: [{ request: { case: 'requestPut', value: { key, value } } }],
     requestUnion: { case: 'createRequest', value: { key } },
+    ...overrides,
   });
 }
 
-/** Requests with a large key, a large value, and a large field that the method does not know. */
+/** Requests with one large field each. Some of these fields never reach the log. */
 function largeRequests(method: Method): [string, Buffer][] {
   const [small, large] = [Buffer.alloc(1), Buffer.alloc(LARGE_BYTES)];
+  const text = 'k'.repeat(LARGE_BYTES);
   const unknown = new WireWriter().content(1000, large).finish();
   return Object.entries({
-    key: requestOf(method, 'k'.repeat(LARGE_BYTES), small),
+    key: requestOf(method, text, small),
     value: requestOf(method, 'k', large),
+    'value and no lease': requestOf(method, 'k', large, { lease: 0n, leader: { key: 'k' } }),
+    'election name': requestOf(method, 'k', small, { leader: { name: text, key: 'k', lease: 1n } }),
+    password: requestOf(method, 'k', small, { password: text }),
+    'unused password': requestOf(method, 'k', small, {
+      password: text,
+      options: { noPassword: true },
+    }),
     'unknown field': Buffer.concat([requestOf(method, 'k', small), unknown]),
   }).filter(([, request]) => request.length > LARGE_BYTES);
 }
@@ -107,6 +117,8 @@ export async function start(t: TestContext) {
     await compare('abandoned');
     // Let the requests in flight time out, so that the next calls find the member idle.
     for (let step = 0; step < 3; step++) await setImmediate(tick(10_000));
+    // The timeouts have closed the windows of the lanes, which would hide the calls in flight.
+    Object.assign(member.admission.lanes, new Admission(member.admission.options).lanes);
     return problems;
   };
   const checkMethods = async (methods: readonly Method[]) => {

@@ -24,6 +24,7 @@ const MAX_LONG_READS = CAPACITIES.longLists + 1;
 /** A caller whose free buffer space the test sets. */
 class Caller implements CallBudget {
   readonly mayGrow = true;
+  readonly requestBytes = 0;
   readonly owner: Owner;
   isCancelled = false;
   /** Size in bytes of the largest response that it accepts now. */

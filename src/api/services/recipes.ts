@@ -55,7 +55,7 @@ const NAME_COPIES = 4;
 const DEFAULT_TTL_SECONDS = 60;
 /** The limits for releases that may outlive their call, when the budget no longer counts them. */
 const MAX_RELEASES = 1000;
-const MAX_RELEASED_KEY_BYTES = 1024;
+const MAX_RELEASE_BYTES = 2048;
 const RETRY_MS = 100;
 
 /** The dependencies of the recipes. */
@@ -72,7 +72,7 @@ export class RecipeStore implements QueueStore {
    * The budget for the requests that the recipe makes. They never wait for room, because the
    * member could then refuse a call that has already written.
    */
-  readonly #budget: CallBudget;
+  readonly budget: CallBudget;
   #largestBytes = 0;
   /** If true, `txn` retries, because a refusal would tell the client that nothing was applied. */
   hasWritten = false;
@@ -84,16 +84,17 @@ export class RecipeStore implements QueueStore {
     private readonly signal: AbortSignal,
   ) {
     const { budget } = context;
-    this.#budget = {
+    this.budget = {
       ...MEMBER_BUDGET,
       owner: budget.owner,
+      requestBytes: budget.requestBytes,
       untilCancelled: (callback) => budget.untilCancelled(callback),
       onQueued: (remove) => budget.onQueued(remove, false),
     };
   }
 
   /** Returns a store whose requests continue after the client's call has ended. */
-  detached(owner: Owner = this.#budget.owner): RecipeStore {
+  detached(owner: Owner = this.budget.owner): RecipeStore {
     const { caller = null } = this.context;
     const context = { budget: { ...MEMBER_BUDGET, owner }, caller, remainingMs: Infinity };
     return new RecipeStore(this.parts, context, this.signal);
@@ -117,7 +118,7 @@ export class RecipeStore implements QueueStore {
       services.unary(
         method.path,
         bytes,
-        new LocalCall(clock, this.#budget, caller, remainingMs),
+        new LocalCall(clock, this.budget, caller, remainingMs),
         (failure, reply) => {
           if (failure) reject(new ChannelError(failure.code, failure.message));
           else resolve(reply as Uint8Array);
@@ -301,13 +302,10 @@ export class Recipes {
     return message === SERVER_STOPPED.message ? SERVER_STOPPED : { code: Status.UNKNOWN, message };
   }
 
-  /** Runs a request that deletes `key`. Within limits, it continues if the call is cancelled. */
-  release<T>(
-    store: RecipeStore,
-    key: KeyString,
-    run: (store: RecipeStore) => Promise<T>,
-  ): Promise<T> {
-    if (key.length > MAX_RELEASED_KEY_BYTES || this.#releases >= MAX_RELEASES) return run(store);
+  /** Runs a request that deletes a key. Within limits, it continues if the call is cancelled. */
+  release<T>(store: RecipeStore, run: (store: RecipeStore) => Promise<T>): Promise<T> {
+    if (store.budget.requestBytes > MAX_RELEASE_BYTES || this.#releases >= MAX_RELEASES)
+      return run(store);
     this.#releases++;
     return run(store.detached()).finally(() => this.#releases--);
   }

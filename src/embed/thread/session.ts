@@ -180,7 +180,8 @@ export class NodeSession {
 
   #startUnary(id: number, head: CallHead, request: Buffer, services: LocalServices): void {
     const { memory } = this.#connection;
-    const call = this.#add(id, head, CALL_BYTES + request.length);
+    const call = this.#add(id, head, CALL_BYTES);
+    call.budget.hold(request.length);
     if (!memory.mayExecute || memory.isClosed) return void this.#end(id, TOO_MANY_REQUESTS);
     services.unary(head.path, request, call, (failure, response) => {
       if (failure) this.#end(id, this.#explained(failure));

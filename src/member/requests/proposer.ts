@@ -69,7 +69,7 @@ export class Proposer {
   ): void {
     const { clock, consensus, admission, raft } = this.context;
     const isOrdinary = !isUrgent(kind, decoded);
-    const { budget: { owner } = MEMBER_BUDGET, remainingMs = Infinity } = call;
+    const { budget: { owner, requestBytes } = MEMBER_BUDGET, remainingMs = Infinity } = call;
     if (
       isOrdinary &&
       call.unreadMs &&
@@ -106,8 +106,9 @@ export class Proposer {
     };
     const lane = admission.lanes[isOrdinary ? 'writes' : 'urgentWrites'];
     const factor = owner.user === null ? UNAUTHENTICATED_FACTOR : 1;
-    const weight =
-      factor * weighWrite(cost, request.length / (LOG_PART * raft.maxUncommittedBytes));
+    // A small write can keep a large request in memory, even after its call was cancelled.
+    const bytes = Math.max(request.length, requestBytes);
+    const weight = factor * weighWrite(cost, bytes / (LOG_PART * raft.maxUncommittedBytes));
     lane.enter(call, weight, now, start, (error) => {
       this.#refused++;
       done(error);
