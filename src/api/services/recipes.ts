@@ -304,8 +304,9 @@ export class Recipes {
 
   /** Runs a request that deletes a key. Within limits, it continues if the call is cancelled. */
   release<T>(store: RecipeStore, run: (store: RecipeStore) => Promise<T>): Promise<T> {
-    if (store.budget.requestBytes > MAX_RELEASE_BYTES || this.#releases >= MAX_RELEASES)
+    if (store.budget.requestBytes > MAX_RELEASE_BYTES || this.#releases >= MAX_RELEASES) {
       return run(store);
+    }
     this.#releases++;
     return run(store.detached()).finally(() => this.#releases--);
   }
