@@ -177,10 +177,12 @@ export function raisedRevision(known: number, nowMs: number, logger: Logger): nu
  * the earliest one for which `raisedRevision` is high enough (docs/design/backups.md).
  */
 export function restoreTimeMs(
-  { revision, leases, ownTimelineIds }: MemberStatus,
+  { revision, leases, ownTimelineIds, divergedIds }: MemberStatus,
   backup: Readonly<{ revision: number; timelineId: bigint | undefined; hasJobs: boolean }>,
   nowMs: number,
 ): number {
+  // After a rollback, clients may have seen higher revisions.
+  if (divergedIds.length > 0) return nowMs;
   const isOwn = ownTimelineIds.some((id) => id === backup.timelineId);
   // Each lease can still expire, which takes a revision. A watch resumes at the revision after
   // that, which must count as compacted.

@@ -121,6 +121,16 @@ test('tokens rise above those of the lost cluster that has written the backup', 
   await play(async () => assert.ok(((await restore(backup)) ?? 0) > 10 ** 9));
 });
 
+test('tokens rise above those that a rollback has lost, while DIVERGED is raised', async (t) => {
+  const { cluster, client, restore, play } = await story(t);
+  await play(async () => {
+    const backup = await backupOf(cluster);
+    const alarm = { action: AlarmAction.activate, memberID: 1n, alarm: AlarmType.diverged };
+    await client.call(MaintenanceService.Alarm, alarm);
+    assert.ok(((await restore(backup)) ?? 0) > 10 ** 9);
+  });
+});
+
 test('each member ends the streams of its clients when it applies a restore', async (t) => {
   const { cluster, restore, play } = await story(t);
   await play(async () => {

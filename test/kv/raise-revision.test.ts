@@ -1,8 +1,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import type { Census } from '../../src/backup/format/reader.js';
+import { expectedRevision } from '../../src/backup/format/uploaded.js';
 import { raisedRevision, restoreTimeMs } from '../../src/kv/timeline.js';
 import { silentLogger } from '../../src/lib/logger.js';
-import { MemberStatus } from '../../src/rpc/generated/raftkv.status.js';
+import { MembersResponse, MemberStatus } from '../../src/rpc/generated/raftkv.status.js';
 
 const NOW = Date.UTC(2027, 0, 1);
 const raised = (known: number, nowMs: number) => raisedRevision(known, nowMs, silentLogger);
@@ -44,4 +46,15 @@ test('an own backup with jobs raises the revision by a billion, but not beyond t
   };
   assert.equal(after(500), 1_000_000_500);
   assert.equal(after(raised(0, nowMs - 60_000)), raised(0, nowMs));
+});
+
+test('the announced revision allows for a member of 0.4.0, which uses its clock', () => {
+  const backup = { revision: 3, timelineId: 7n, hasJobs: false } as Census;
+  const announced = (other: object) => {
+    const members = [{ status: { ownTimelineIds: [7n] } }, other];
+    const response = MembersResponse.decode(MembersResponse.encode({ members }));
+    return expectedRevision(5, response.members, backup, NOW);
+  };
+  assert.equal(announced({ name: 'down' }), 100);
+  assert.equal(announced({ status: { version: '0.4.0' } }), raised(0, NOW));
 });

@@ -18,7 +18,7 @@ import { BLOCK_BYTES, blockKey, blockRemovals, restoreRefused } from '../../kv/r
 import { beginTimeline, raisedRevision, restoreTimeMs } from '../../kv/timeline.js';
 import { formatId } from '../../lib/ids.js';
 import { type Logger, silentLogger } from '../../lib/logger.js';
-import type { DescribedMember, MemberStatus } from '../../rpc/generated/raftkv.status.js';
+import type { DescribedMember } from '../../rpc/generated/raftkv.status.js';
 import type { Upload } from '../../rpc/generated/raftkv.store.js';
 import { MalformedMessageError } from '../../rpc/wire.js';
 import { DamageError, NewerFormatError, SnapshotStreamError } from '../../storage/errors.js';
@@ -126,15 +126,17 @@ export function describeShortage(
   return null;
 }
 
-/** The revision after a restore, if the cluster is still at `revision` by then. */
+/** The highest revision that any member would choose for a restore at `revision`. */
 export function expectedRevision(
   revision: number,
-  status: MemberStatus | undefined,
+  members: readonly DescribedMember[],
   backup: Census,
   nowMs: number,
 ): number {
-  const timeMs = status ? restoreTimeMs({ ...status, revision }, backup, nowMs) : nowMs;
-  return raisedRevision(Math.max(revision, backup.revision), timeMs, silentLogger);
+  const times = members.map(({ status }) =>
+    status ? restoreTimeMs({ ...status, revision }, backup, nowMs) : 0,
+  );
+  return raisedRevision(Math.max(revision, backup.revision), Math.max(...times), silentLogger);
 }
 
 function isInvalid(thrown: unknown): thrown is Error {

@@ -125,10 +125,9 @@ async function describeConsequences(
   saveTo: string,
 ): Promise<string> {
   const { header, enabled } = await client.call(AuthService.AuthStatus, {});
-  const asked = members.find(({ id }) => id === header.memberId)?.status;
-  const keys = asked?.keys ?? 0;
+  const keys = members.find(({ id }) => id === header.memberId)?.status?.keys ?? 0;
   const { revision } = header;
-  const raised = expectedRevision(revision, asked, backup, Date.now());
+  const raised = expectedRevision(revision, members, backup, Date.now());
   const names = (some: readonly DescribedMember[]) => some.map(shownName).join(', ');
   const silent = members.filter(({ status }) => status === undefined);
   const lines = [
