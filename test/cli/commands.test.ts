@@ -289,6 +289,10 @@ test('users, roles and passwords', async () => {
     'get k --user alice:wrong': [2, /authentication failed, invalid user ID or password$/m],
     'role grant-permission app any k': [128, /invalid permission type: any/],
   });
+  await assert.rejects(
+    printed('user passwd alice --user=root:secret', { input: '\n' }),
+    /the password is empty/,
+  );
   assert.equal(
     await printed('user passwd alice --user=root:secret', { input: 'other\n' }),
     'Password updated\n',

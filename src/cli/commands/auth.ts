@@ -116,7 +116,11 @@ export const accessCommands: readonly Command[] = [
     flags: { interactive },
     examples: ['raftkv --user root user passwd alice'],
     method: AuthService.UserChangePassword,
-    request: async ({ args: [name = ''] }) => ({ name, password: await readNewPassword(name) }),
+    request: async ({ args: [name = ''] }) => {
+      const password = await readNewPassword(name);
+      if (password === '') throw badArguments('the password is empty');
+      return { name, password };
+    },
     simple: () => 'Password updated',
   }),
   request({
