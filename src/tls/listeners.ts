@@ -194,7 +194,8 @@ export class TlsAcceptor {
     socket.on('error', () => undefined);
     socket.destroy();
     // Port scans and health checks close the connection without a handshake. They are not logged.
-    if (reason === null) return;
+    // Nor are gRPC clients that reach a starting member, which serves only HTTP.
+    if (reason === null || reason === 'no application protocol') return;
     this.#limited.warn(
       `${remoteAddress} ${reason}`,
       { remoteAddress, reason },

@@ -69,6 +69,13 @@ for (const bootstrap of ['join', 'static'] as const) {
         assert.equal(code, line === 'status' ? 5 : 1, line);
       }
 
+      // A repair would discard the data of the waiting member, which only needs space.
+      await cluster.members[2]?.kill();
+      await other.logs(/cannot reach a majority/);
+      const plan = await raftkv(['repair', `--endpoints=${other.endpoint},${member.endpoint}`]);
+      assert.match(plan.stdout, /These voters do not answer/);
+      assert.match(plan.stdout, reason);
+
       rmSync(aside, { recursive: true });
       await cluster.memberReady(member);
     },

@@ -172,6 +172,18 @@ scenario('a replica with a new address waits for DNS, and refuses a repair', asy
   await moved.says('status', /cluster healthy/);
 });
 
+scenario('status stops advising a repair soon after the peers answer again', async (machines) => {
+  await boot(machines);
+  const [moved, ...others] = machines;
+  for (const machine of others) await machine.vpnDown();
+  await moveWithoutDns(moved);
+  await moved.logs(/raftkv repair/);
+  for (const machine of others) await machine.vpnUp();
+  const text = await moved.says('status', /cannot find these running members/);
+  assert.doesNotMatch(text, /raftkv repair/);
+  assert.equal(moved.log.match(/cannot reach a majority/g)?.length, 1);
+});
+
 scenario('the last replica can repair at a new address, and warns of DNS', async (machines) => {
   await boot(machines);
   const [moved, ...lost] = machines;

@@ -45,6 +45,7 @@ async function bestEndpoint(globals: Globals, login: RepairLogin): Promise<strin
   const first = answers.find(({ answer }) => answer.refusal === '') ?? answers[0];
   const failure = failures.find(({ error }) => error instanceof WaitingError) ?? failures[0];
   if (first === undefined) throw asError(failure?.error);
+  if (failure?.error instanceof WaitingError) await writeLine(failure.error.message);
   const better = await askEach(first.answer.betterEndpoints, ask);
   return (better.answers.find(({ answer }) => answer.refusal === '') ?? first).endpoint;
 }

@@ -33,12 +33,14 @@ export async function runMajorityCheck(
   const { clock, logger, electionTimeoutMs, heartbeatIntervalMs, consensus } = context;
   const after = (timeouts: number) => clock.now() + timeouts * electionTimeoutMs;
   let dueAt = after(FIRST_REPORT_TIMEOUTS);
+  let logAt = 0;
   while (!consensus.isStopped) {
     // Report nothing while the log is empty, because the other members may simply not have started
     // yet.
     if (consensus.hasActiveLeader() || consensus.log.lastIndex === 0) {
       reporter.isMajorityLost = false;
       reporter.isolation = undefined;
+      logAt = 0;
       dueAt = after(FIRST_REPORT_TIMEOUTS);
     } else if (clock.now() >= dueAt) {
       await reporter.checkIsolation();
@@ -46,12 +48,13 @@ export async function runMajorityCheck(
       const missing = missingVoters(members);
       const isLost = missing.length > 0 && judge(members).summary.code === 'NO_MAJORITY';
       reporter.isMajorityLost = isLost;
-      if (isLost && !consensus.isStopped) {
+      if (isLost && !consensus.isStopped && clock.now() >= logAt) {
+        logAt = after(NEXT_REPORT_TIMEOUTS);
         const remedy = reporter.isolation ? findingText(reporter.isolation) : LOST_MAJORITY_REMEDY;
         const fields = { missing, index: consensus.log.lastIndex, remedy };
         logger.error(fields, 'cannot reach a majority of voters');
       }
-      dueAt = after(isLost ? NEXT_REPORT_TIMEOUTS : FIRST_REPORT_TIMEOUTS);
+      dueAt = after(FIRST_REPORT_TIMEOUTS);
     }
     await clock.sleep(heartbeatIntervalMs);
   }

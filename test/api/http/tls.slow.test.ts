@@ -258,6 +258,13 @@ test('serves HTTP/1.1 to HTTPS clients, even if they offer HTTP/2 too', async ()
   agent.destroy();
 });
 
+test('does not warn of a client whose protocol the port does not serve', async () => {
+  const { port, lines } = await secured();
+  await handshake(port, { ALPNProtocols: ['spdy/3'] });
+  assert.equal(await ask(port, asAlice), '3.7.1');
+  assert.deepEqual(reasons(lines), []);
+});
+
 test('serves with and without TLS on one address if both URLs are configured', async () => {
   const listenUrls = ['https://127.0.0.1:0', 'http://127.0.0.1:0'];
   const { port } = await secured({ listenUrls, requiresClientCertificate: false });
