@@ -1,5 +1,6 @@
 import { isDeepStrictEqual } from 'node:util';
 import type {
+  AppendEntriesArgs,
   Configuration,
   HardState,
   LogEntry,
@@ -59,6 +60,8 @@ export class Invariants {
     { readonly record: Buffer; readonly previousTerm: Term | null }
   >();
   readonly #committed = new Map<LogIndex, { readonly term: Term; readonly inTerm: Term }>();
+  /** The changes that a lone voter has appended, by index and term. */
+  readonly #loneChanges = new Set<string>();
   /** By voter and term. */
   readonly #votes = new Map<string, MemberId>();
   /** The highest index that was acknowledged, by member and term of the leader. */
@@ -113,7 +116,12 @@ export class Invariants {
     // A candidate that requests votes has voted for itself.
     if (rpc === 'requestVote') this.#onVote(from, args as RequestVoteArgs);
     if (rpc !== 'appendEntries') return;
-    const { term, leaderId, leaderSavedIndex: index } = args as Rpcs['appendEntries']['args'];
+    const { term, leaderId, entries, leaderSavedIndex: index } = args as AppendEntriesArgs;
+    for (const entry of entries) {
+      if (entry.configuration && this.#loneChanges.has(`${entry.index}@${entry.term}`)) {
+        this.#requireSynced(from, 'sends the change of a lone voter', entry);
+      }
+    }
     if (index <= (this.#announced.get(term)?.index ?? 0)) return;
     this.#announced.set(term, { leaderId, index });
     // Entries of earlier terms do not count.
@@ -256,7 +264,11 @@ export class Invariants {
     const changed = [...before.voters, ...kept].filter(
       (id) => before.voters.includes(id) !== kept.includes(id),
     );
-    const limit = (before.outgoingVoters ?? outgoingVoters) ? 0 : 1;
+    const isJoint = (before.outgoingVoters ?? outgoingVoters) !== undefined;
+    const limit = isJoint ? 0 : 1;
+    if (!isJoint && before.voters.length === 1) {
+      this.#loneChanges.add(`${change.index}@${currentTerm}`);
+    }
     const isTooLarge = changed.length > limit || (before.outgoingVoters && outgoingVoters);
     const isEarly = log.configurationAt(Math.min(commitIndex, change.index - 1)) !== before;
     if (isTooLarge || isEarly || log.termAt(commitIndex) !== currentTerm) {

@@ -12,6 +12,7 @@ import {
   withoutOutgoing,
 } from '../../src/raft/messages.js';
 import type { Raft } from '../../src/raft/raft.js';
+import { replicateTo } from '../../src/raft/rpc/append-entries.js';
 import { override, raftOf } from './inspect.js';
 import { failingLeaders, membership, type Mutation, testMutations } from './mutation.js';
 import { calm, type Profile } from './profile.js';
@@ -232,6 +233,21 @@ testMutations([
       override(raft.disk, 'saveLog', (save) => () => {
         save();
         if (commitsAlone(raft)) raft.raiseCommitIndex(raft.log.configurationIndex);
+      });
+    },
+  },
+  {
+    name: 'sends a change of a lone voter before it has stored it (LoneVoterStoresFirst)',
+    violates: 'durability',
+    profile: loneVoter,
+    mutate(member) {
+      const raft = raftOf(member);
+      override(raft.disk, 'saveLog', (save) => () => {
+        save();
+        if (!commitsAlone(raft)) return;
+        raft.role = 'follower'; // so that replicateTo does not recognise a lone voter
+        for (const peer of raft.progress.keys()) replicateTo(raft, peer);
+        raft.role = 'leader';
       });
     },
   },

@@ -1,5 +1,5 @@
 import { formatId } from '../../lib/ids.js';
-import { quorumReached } from '../configuration.js';
+import { commitsAlone, quorumReached } from '../configuration.js';
 import {
   findDivergence,
   findDivergentEntry,
@@ -23,6 +23,8 @@ import { isResponding, sendSnapshotTo } from './install-snapshot.js';
 export function replicateTo(raft: Raft, peer: MemberId): void {
   const progress = raft.progress.get(peer);
   if (!progress) return;
+  // A lone voter stores a membership change before it sends it. README.md explains why.
+  if (commitsAlone(raft)) return;
   while (!progress.isPaused && progress.nextIndex <= raft.log.lastIndex) {
     const prevLogIndex = progress.nextIndex - 1;
     const prevLogTerm = raft.log.termAt(prevLogIndex);
