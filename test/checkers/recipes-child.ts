@@ -1,0 +1,189 @@
+// An application that uses the recipes, and records what it sees. It runs until it is killed.
+import { randomInt, randomUUID } from 'node:crypto';
+import { appendFileSync } from 'node:fs';
+import { createRequire } from 'node:module';
+import { setTimeout as sleep } from 'node:timers/promises';
+import type * as library from '../../src/client.js';
+
+/** An entry of the history. `step` in go/recipes/main.go says what each kind allows. */
+export interface Operation {
+  /** A later line with the same ID replaces this one. */
+  readonly id: string;
+  readonly object: string;
+  /** `refused` withdraws an operation that certainly had no effect. */
+  readonly kind:
+    'acquire' | 'release' | 'fenced-write' | 'complete' | 'skip' | 'add' | 'get' | 'refused';
+  readonly client: number;
+  /** Microseconds on the monotonic clock, which all processes of a machine share. */
+  readonly call: number;
+  /** Absent while the outcome is unknown. */
+  readonly return?: number;
+  readonly token?: number;
+  readonly permits?: number;
+  readonly amount?: number;
+  readonly value?: number;
+}
+
+export interface Settings {
+  readonly endpoints: string[];
+  readonly file: string;
+  readonly index: number;
+  readonly ttlMs: number;
+}
+
+/** Several, because callers in one process must exclude each other too. */
+const CALLERS = 2;
+const PERMITS = 2;
+const MAX_READERS = 1_000;
+const POLL_MS = 30;
+const MAX_PAUSE_MS = 400;
+/** How long all processes use the same key. */
+const ONCE_PERIOD_MS = 500;
+/** Each addition with an unknown outcome can double the time to check its counter. */
+const COUNTER_PERIOD_MS = 15_000;
+const WORK_FAILED = new Error('the work has failed on purpose');
+
+// The built library, in the format in which plant.cjs can change it.
+const require = createRequire(import.meta.url);
+const { connect } = require('../../dist/commonjs/client.js') as typeof library;
+const { endpoints, file, index, ttlMs } = JSON.parse(process.argv[2]!) as Settings;
+const c = await connect({ endpoints, logger: console, defaultTimeoutMs: 15_000 });
+
+const now = () => Number(process.hrtime.bigint() / 1000n);
+const current = (name: string, periodMs: number) => `${name}-${Math.floor(Date.now() / periodMs)}`;
+/** Some callers give up while they wait, which must not disturb the others. */
+const lockOptions = () => ({ ttlMs, ...(randomInt(4) === 0 && { waitMs: randomInt(200) }) });
+
+/** Uses one system call, so that a kill does not separate the operations. */
+function record(...operations: Operation[]): void {
+  appendFileSync(file, operations.map((one) => `${JSON.stringify(one)}\n`).join(''));
+}
+
+type Begun = Pick<Operation, 'object' | 'client' | 'call'>;
+const begin = (object: string, client: number): Begun => ({ object, client, call: now() });
+const pending = (begun: Begun, kind: Operation['kind']) => ({ ...begun, kind, id: randomUUID() });
+const ended = (begun: Begun, kind: Operation['kind']) => ({
+  ...pending(begun, kind),
+  return: now(),
+});
+
+function ignoreExpected(error: unknown): void {
+  const expected = /^(CLIENT_|COORDINATION_(LEASE_LOST|TIMEOUT))/;
+  if (error !== WORK_FAILED && !expected.test((error as library.ClientError).code)) throw error;
+}
+
+/**
+ * Acts as an owner until `work` has ended or the signal fires. The work needs the cluster, so an
+ * owner that is cut off keeps its claim for as long as the library allows. The recorded ownership
+ * ends at the last moment at which the signal had not fired.
+ */
+async function own(
+  begun: Begun,
+  claim: { readonly token: number; readonly signal: AbortSignal },
+  permits = 1,
+  work: () => Promise<unknown> = () => c.get('work'),
+): Promise<void> {
+  const { token } = claim;
+  const release = { ...ended(begun, 'release'), token };
+  record({ ...release, id: randomUUID(), kind: 'acquire', permits }, release);
+  const working = sleep(randomInt(3 * POLL_MS))
+    .then(work)
+    .catch(ignoreExpected)
+    .then(() => false);
+  for (let isWorking = true; ; isWorking = await Promise.race([working, sleep(POLL_MS, true)])) {
+    const at = now();
+    if (claim.signal.aborted) return;
+    record({ ...release, call: at, return: at });
+    if (!isWorking) return;
+  }
+}
+
+async function hold(begun: Begun, lock: library.Lock, permits: number): Promise<void> {
+  await own(begun, lock, permits);
+  await lock.release();
+}
+
+/** Ignores the lock's signal, like an owner that was paused just after checking it. */
+async function writeFenced({ key, token }: library.Lock, client: number): Promise<void> {
+  const begun = begin('lock', client);
+  const { succeeded } = await c.txn({
+    if: [{ key, createRevision: token }],
+    then: [{ put: 'protected', value: String(token) }],
+  });
+  if (succeeded) record({ ...ended(begun, 'fenced-write'), token });
+}
+
+async function useLock(client: number): Promise<void> {
+  const begun = begin('lock', client);
+  const work = (lock: library.Lock) => own(begun, lock, 1, () => writeFenced(lock, client));
+  await c.withLock('lock', work, lockOptions());
+}
+
+async function useSemaphore(client: number): Promise<void> {
+  const begun = begin('semaphore', client);
+  await hold(begun, await c.semaphore('semaphore', PERMITS).acquire(lockOptions()), PERMITS);
+}
+
+async function useReadWriteLock(client: number): Promise<void> {
+  const begun = begin('readWriteLock', client);
+  const lock = c.readWriteLock('readWriteLock');
+  if (randomInt(2) === 0) await hold(begun, await lock.write(lockOptions()), 1);
+  else await hold(begun, await lock.read(lockOptions()), MAX_READERS);
+}
+
+async function useElection(client: number): Promise<void> {
+  const begun = begin('election', client);
+  const candidate = await new Promise<library.Candidate>((resolve, reject) => {
+    const work = async (term: library.LeaderTerm) => {
+      await own(begun, term);
+      // After a lost term, the candidate must campaign again by itself.
+      if (!term.signal.aborted) resolve(campaign);
+    };
+    const campaign = c.lead('election', work, { ttlMs, onError: reject });
+  });
+  await candidate.close();
+}
+
+async function useOnce(client: number): Promise<void> {
+  const begun = begin(current('once', ONCE_PERIOD_MS), client);
+  const work = async (claim: Parameters<typeof own>[1]) => {
+    await own(begun, claim);
+    if (randomInt(3) === 0) throw WORK_FAILED;
+    const completion = pending(begin(begun.object, client), 'complete');
+    record(completion);
+    return completion;
+  };
+  const result = await c.once(begun.object, work, { ttlMs });
+  record(result.ran ? { ...result.value, return: now() } : ended(begun, 'skip'));
+}
+
+async function useCounter(client: number): Promise<void> {
+  const begun = begin(current('counter', COUNTER_PERIOD_MS), client);
+  const counter = c.counter(begun.object);
+  if (randomInt(3) === 0) {
+    const value = await counter.get();
+    return record({ ...ended(begun, 'get'), value });
+  }
+  const addition = { ...pending(begun, 'add'), amount: randomInt(1, 1_000_000) };
+  record(addition);
+  try {
+    const value = await counter.add(addition.amount, { timeoutMs: ttlMs });
+    record({ ...addition, return: now(), value });
+  } catch (error) {
+    if (!(error as library.ClientError).maybeApplied) record({ ...addition, kind: 'refused' });
+    throw error;
+  }
+}
+
+async function repeat(use: (client: number) => Promise<void>, client: number): Promise<never> {
+  for (;;) {
+    await use(client).catch(ignoreExpected);
+    await sleep(randomInt(MAX_PAUSE_MS));
+  }
+}
+
+for (const use of [useLock, useSemaphore, useReadWriteLock, useOnce, useCounter]) {
+  for (let caller = 0; caller < CALLERS; caller++) void repeat(use, index * CALLERS + caller);
+}
+// A coordinator has only one candidate for an election.
+void repeat(useElection, index * CALLERS);
