@@ -84,7 +84,7 @@ test('numbers in the documentation match the code', () => {
 
 test('each size, time and large number in the pages for users names its source', () => {
   // These are generated from the code, or report measurements.
-  const exempt = /(commands|api-report.*|performance)\.md$|\/decisions\//;
+  const exempt = /(commands|api-report.*|evidence|performance)\.md$|\/decisions\//;
   const unmarked = [join(root, 'README.md'), join(root, 'SECURITY.md'), ...markdownIn('docs')]
     .filter((page) => !exempt.test(page))
     .flatMap((page) =>

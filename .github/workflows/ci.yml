@@ -19,7 +19,7 @@ concurrency:
 jobs:
   ci:
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
+    timeout-minutes: 150
     steps:
       - uses: actions/checkout@v4
         with:
@@ -30,6 +30,10 @@ jobs:
         with:
           node-version: 20
           cache: npm
+      - uses: actions/setup-go@v5
+        with:
+          go-version-file: test/checkers/go/go.mod
+          cache-dependency-path: test/checkers/go/go.sum
       - uses: mamba-org/setup-micromamba@v2
       - name: Install the programs that slow tests use
         run: |
