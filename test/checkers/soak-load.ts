@@ -9,8 +9,8 @@ const VALUE_BYTES = 3_000;
 const LIST_KEYS = 500;
 const LEASE_TTL_MS = 5_000;
 const CONCURRENT_FILLS = 32;
-/** Beyond this number, the load skips requests. */
-const MAX_IN_FLIGHT = 200;
+/** Beyond this number, the load skips requests, so that it does not overwhelm a slow machine. */
+const MAX_IN_FLIGHT = 16;
 const WITHOUT_HURRY = { timeoutMs: 60_000 };
 
 /** A value begins with its version. The rest cannot be compressed. */

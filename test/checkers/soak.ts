@@ -48,7 +48,11 @@ const faultInterval = (minutes: number) =>
 export async function soak(options: SoakOptions, folder: string): Promise<void> {
   const { minutes, objects, picture = join(tmpdir(), `raftkv-soak-${process.pid}.svg`) } = options;
   const { argsOf, endpoints, caFile, password, backups } = await prepare(minutes, folder);
-  const login = (username: string) => ({ tls: { caFile }, auth: { username, password } });
+  const login = (username: string) => ({
+    tls: { caFile },
+    auth: { username, password },
+    defaultTimeoutMs: MINUTE_MS / 2,
+  });
   const asRoot = [
     `--endpoints=${endpoints.join()}`,
     `--cacert=${caFile}`,
