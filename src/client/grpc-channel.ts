@@ -124,7 +124,9 @@ export class GrpcChannel implements Channel {
       const waitsForDns = isResolving(this.#host);
       if (waitsForDns) deadline = Math.min(Date.now() + timeoutMs, lastDeadline);
       if (Date.now() >= deadline) {
-        const reason = waitsForDns ? 'DNS does not answer' : `no connection within ${timeoutMs} ms`;
+        const reason = waitsForDns
+          ? 'DNS does not answer'
+          : `no connection within ${Math.round(timeoutMs)} ms`;
         throw unreachable(this.endpoint, reason);
       }
       const wakeAt = Math.min(deadline, Date.now() + LOOKUP_POLL_MS);

@@ -6,14 +6,16 @@ import { freePort } from './ports.js';
 /**
  * One address in front of several, like a Service of Kubernetes. It forwards each TCP connection to
  * the next of `endpoints`, and knows nothing about their health.
+ * @param onSent receives what the clients send
  */
-export async function loadBalancer(endpoints: readonly string[]) {
+export async function loadBalancer(endpoints: readonly string[], onSent?: (bytes: Buffer) => void) {
   const sockets: Socket[] = [];
   const server = createServer({ noDelay: true }, (client) => {
     const { hostname: host, port } = new URL(
       `tcp://${endpoints[sockets.length % endpoints.length]}`,
     );
     sockets.push(client);
+    if (onSent) client.on('data', onSent);
     pipeline(client, connect({ host, port: Number(port), noDelay: true }), client, () =>
       client.destroy(),
     );

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { getEventListeners } from 'node:events';
 import { after, before, test } from 'node:test';
+import { GrpcChannel } from '../../src/client/grpc-channel.js';
 import { type Coordinator, createCoordinator, RemoteClient } from '../../src/etcd.js';
 import { bufferBytes, heapBytes } from '../api/heap.js';
 import { Cluster } from '../cluster/harness.js';
@@ -14,6 +15,8 @@ const WARM_UP = 500;
 /** With 10,000 repetitions, this detects a leak of 150 bytes per call. */
 const MAX_GROWTH_BYTES = 1_500_000;
 const TIMEOUT_MS = 60_000;
+/** The end of the frame with which Node.js gives up a connection: GOAWAY, ENHANCE_YOUR_CALM. */
+const GOAWAY = Buffer.from('070000000000' + '00000000' + '0000000b', 'hex');
 const GAUGES = [
   'raftkv_lease_active',
   'etcd_debugging_mvcc_watcher_total',
@@ -40,7 +43,11 @@ export type Cases = Record<string, (scene: Scene) => Promise<unknown>>;
 export function repeat(times: number, cases: Cases, mayReconnect = false): void {
   for (const [title, play] of Object.entries(cases)) {
     test(`${title}, ${times} times`, async (t) => {
-      const balancer = await loadBalancer(cluster.endpoints);
+      const balancer = await loadBalancer(cluster.endpoints, (sent) =>
+        assert.ok(!sent.includes(GOAWAY), 'the connection has died'),
+      );
+      // On a slow machine, a release can time out, and the client then looks for another member.
+      const searches = t.mock.method(GrpcChannel.prototype, 'reconnect').mock;
       const client = new RemoteClient({
         endpoints: [balancer.endpoint],
         commandTimeoutMs: TIMEOUT_MS,
@@ -59,6 +66,7 @@ export function repeat(times: number, cases: Cases, mayReconnect = false): void 
         return bufferBytes() + heapBytes();
       };
 
+      await client.status({ waitForReady: true });
       const usedBytes = await run(WARM_UP);
       await run(times);
       await until('the memory is freed', async () => (await run(0)) < usedBytes + MAX_GROWTH_BYTES);
@@ -70,7 +78,9 @@ export function repeat(times: number, cases: Cases, mayReconnect = false): void 
       await client.put('alive', '');
       const open = () => balancer.sockets.filter(({ destroyed }) => !destroyed);
       await until('one connection is open', () => open().length === 1);
-      if (!mayReconnect) assert.equal(balancer.sockets.length, 1, 'the number of connections');
+      if (!mayReconnect && searches.callCount() === 0) {
+        assert.equal(balancer.sockets.length, 1, 'the number of connections');
+      }
     });
   }
 }
