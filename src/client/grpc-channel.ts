@@ -87,11 +87,11 @@ export class GrpcChannel implements Channel {
     this.#host = host;
     this.#open = (options) =>
       new GrpcConnection(
-        (signal) =>
+        (newSignal) =>
           new grpc.Client(target, credentials, {
             ...CHANNEL_OPTIONS,
             ...options,
-            [SOCKET_SIGNAL]: signal,
+            [SOCKET_SIGNAL]: newSignal,
           }),
         this.#closed.signal,
         () => void this.#replace(),

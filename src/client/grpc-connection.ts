@@ -32,6 +32,24 @@ const TIMED_OUT = new ChannelError(Status.DEADLINE_EXCEEDED, 'the deadline has p
 
 const asIs = (bytes: Uint8Array): Buffer => bytes as Buffer;
 
+const controllers = new WeakMap<AbortSignal, AbortController>();
+const unusedSignals = new FinalizationRegistry<() => void>((remove) => remove());
+
+/**
+ * Returns a signal that follows `parent` only while something else refers to it. Node.js never
+ * removes a socket's abort listener, so a shared signal would keep every closed socket in memory.
+ */
+function weakSignal(parent: AbortSignal): AbortSignal {
+  const controller = new AbortController();
+  const weak = new WeakRef(controller);
+  controllers.set(controller.signal, controller);
+  unusedSignals.register(
+    controller,
+    onAbort(parent, () => weak.deref()?.abort()),
+  );
+  return controller.signal;
+}
+
 /** One client of grpc-js, and its calls. It connects to one address at a time. */
 export class GrpcConnection {
   readonly #client: grpc.Client;
@@ -49,11 +67,11 @@ export class GrpcConnection {
    * @param requestReplacement is called after too many resets or calls
    */
   constructor(
-    createClient: (socketSignal: AbortSignal) => grpc.Client,
+    createClient: (newSocketSignal: () => AbortSignal) => grpc.Client,
     private readonly closed: AbortSignal,
     private readonly requestReplacement: () => void,
   ) {
-    this.#client = createClient(this.#sockets.signal);
+    this.#client = createClient(() => weakSignal(this.#sockets.signal));
   }
 
   get channel(): grpc.ChannelInterface {

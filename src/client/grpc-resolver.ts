@@ -8,7 +8,7 @@ const SCHEME = 'raftkv';
  */
 export const FIRST_ADDRESS = 'raftkv.first_address';
 /**
- * A channel option with an AbortSignal that destroys the channel's sockets. grpc-js itself leaves a
+ * A channel option with a function that returns the AbortSignal for a new socket. grpc-js leaves a
  * socket open that is still connecting, but it passes each address to `net.connect` as it is.
  */
 export const SOCKET_SIGNAL = 'raftkv.socket_signal';
@@ -77,11 +77,18 @@ class NameResolver implements experimental.Resolver {
 
   #resolve(signal: AbortSignal): Promise<Result> {
     const { host = '', port = 0 } = experimental.splitHostPort(this.target.path) ?? {};
-    const closed: unknown = this.options[SOCKET_SIGNAL];
+    const newSignal = this.options[SOCKET_SIGNAL] as (() => AbortSignal) | undefined;
+    const toAddress = (host: string) => ({
+      host,
+      port,
+      get signal() {
+        return newSignal?.();
+      },
+    });
     return resolveHost(host, signal).then(
       (hosts) =>
         experimental.statusOrFromValue(
-          this.#inOrder(hosts).map((host) => ({ addresses: [{ host, port, signal: closed }] })),
+          this.#inOrder(hosts).map((host) => ({ addresses: [toAddress(host)] })),
         ),
       ({ message: details }: Error) =>
         experimental.statusOrFromError({

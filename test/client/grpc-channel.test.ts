@@ -1,10 +1,16 @@
 import assert from 'node:assert/strict';
+import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { getEventListeners, once } from 'node:events';
 import { type AddressInfo, createServer, type Socket } from 'node:net';
 import { test } from 'node:test';
+import { setFlagsFromString } from 'node:v8';
+import { runInNewContext } from 'node:vm';
 import { GrpcChannel } from '../../src/client/grpc-channel.js';
 import { ECHO, serveTest, STREAM } from '../http2/served.js';
 import { until } from '../until.js';
+
+setFlagsFromString('--expose-gc');
+const collectGarbage = runInNewContext('gc') as () => void;
 
 const call = { path: STREAM, timeoutMs: Infinity, isBlocking: true };
 const listener = { onMessage: () => undefined, onEnd: () => undefined };
@@ -52,6 +58,24 @@ test('close() ends the sockets that wait for the handshake of a frozen member', 
   const channel = new GrpcChannel(`https://127.0.0.1:${(server.address() as AddressInfo).port}`);
   channel.reconnect(() => assert.fail('it has connected'));
   await until('it has dialed again', () => sockets.length >= 2);
+  collectGarbage();
   channel.close();
   await until('all sockets are closed', () => sockets.every(({ destroyed }) => destroyed));
+});
+
+test('frees the sockets of failed dials while a member is down', async (t) => {
+  const sockets: WeakRef<Socket>[] = [];
+  const onSocket = (message: unknown) =>
+    sockets.push(new WeakRef((message as { socket: Socket }).socket));
+  subscribe('net.client.socket', onSocket);
+  t.after(() => unsubscribe('net.client.socket', onSocket));
+  const channel = new GrpcChannel('127.0.0.1:1');
+  t.after(() => channel.close());
+  await assert.rejects(channel.ready(60_000));
+  await until('it has dialed again', () => sockets.length >= 4);
+  collectGarbage();
+  assert.ok(
+    sockets.some((socket) => socket.deref() === undefined),
+    'all sockets are in memory',
+  );
 });
