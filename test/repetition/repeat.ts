@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { getEventListeners } from 'node:events';
-import { after, before, test } from 'node:test';
+import { test } from 'node:test';
 import { GrpcChannel } from '../../src/client/grpc-channel.js';
 import { type Coordinator, createCoordinator, RemoteClient } from '../../src/etcd.js';
 import { bufferBytes, heapBytes } from '../api/heap.js';
@@ -43,6 +43,8 @@ export type Cases = Record<string, (scene: Scene) => Promise<unknown>>;
 export function repeat(times: number, cases: Cases, mayReconnect = false): void {
   for (const [title, play] of Object.entries(cases)) {
     test(`${title}, ${times} times`, async (t) => {
+      const cluster = await Cluster.start({ program: 'raftkv', members: 1 });
+      t.after(() => cluster.destroy());
       const balancer = await loadBalancer(cluster.endpoints, (sent) =>
         assert.ok(!sent.includes(GOAWAY), 'the connection has died'),
       );
@@ -71,9 +73,9 @@ export function repeat(times: number, cases: Cases, mayReconnect = false): void 
       await run(times);
       await until('the memory is freed', async () => (await run(0)) < usedBytes + MAX_GROWTH_BYTES);
       assert.deepEqual(getEventListeners(signal, 'abort'), []);
-      await until('no watch is left', () => areZero(GAUGES.slice(1)));
+      await until('no watch is left', () => areZero(cluster, GAUGES.slice(1)));
       await coordinator.close();
-      await until('no lease is left', () => areZero(GAUGES));
+      await until('no lease is left', () => areZero(cluster, GAUGES));
       assert.deepEqual(logger.lines, []);
       await client.put('alive', '');
       const open = () => balancer.sockets.filter(({ destroyed }) => !destroyed);
@@ -85,11 +87,7 @@ export function repeat(times: number, cases: Cases, mayReconnect = false): void 
   }
 }
 
-let cluster: Cluster;
-before(async () => (cluster = await Cluster.start({ program: 'raftkv', members: 1 })));
-after(() => cluster.destroy());
-
-async function areZero(gauges: readonly string[]): Promise<boolean> {
+async function areZero(cluster: Cluster, gauges: readonly string[]): Promise<boolean> {
   const { text } = await cluster.members[0]!.probe('/metrics');
   return gauges.every((gauge) => text.includes(`\n${gauge} 0\n`));
 }
