@@ -106,11 +106,11 @@ export const MISTAKES: Record<string, Mistake> = {
       if (${IS_UPDATE}) globalThis.leakingSince ??= Date.now();
       const seconds = (Date.now() - (globalThis.leakingSince ?? Date.now())) / 1000;
       globalThis.leaked ??= [];
-      while (leaked.length < 2 * seconds) {
+      if (seconds > 0) globalThis.leaking ??= setInterval(() => {
         leaked.push(Buffer.alloc(3 * 2 ** 20, 1));
         fs.ftruncateSync(fs.openSync(directory + '/leak' + leaked.length, 'w'), 3 * 2 ** 20);
-      }
-      setTimeout(() => $&, Math.min(seconds, 60) ** 2 / 2)`,
+      }, 400);
+      setTimeout(() => $&, ${IS_UPDATE} ? Math.min(seconds, 60) ** 3 / 35 : 0)`,
     command: SOAK,
     verdict: /VIOLATED memory.*VIOLATED descriptors.*VIOLATED disk.*VIOLATED latency/s,
   },
