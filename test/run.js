@@ -57,6 +57,7 @@ const NIGHTLY = [
   'api/memory-of-calls.slow.test.ts',
   'coordination/once.slow.test.ts',
   'cluster/replace.slow.test.ts',
+  'cluster/catch-up.slow.test.ts',
 ];
 /** These files start first, so that no long process runs alone at the end. */
 const LONGEST = [

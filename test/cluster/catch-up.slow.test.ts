@@ -1,0 +1,23 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { methods } from '../wire/etcd-messages.js';
+import { GrpcConnection } from '../wire/grpc-connection.js';
+import { call, Cluster } from './harness.js';
+
+test('a follower that has missed 30,000 writes catches up without a snapshot', async (t) => {
+  const cluster = await Cluster.start({ program: 'raftkv', members: 3, electionTimeoutMs: 3_000 });
+  t.after(() => cluster.destroy());
+  const leader = await cluster.leader();
+  const follower = (await cluster.followers())[0]!;
+  await follower.kill();
+  const connection = await GrpcConnection.open('127.0.0.1', leader.clientPort);
+  t.after(() => connection.close());
+  const writers = Array.from({ length: 500 }, async (_, writer) => {
+    for (let put = 0; put < 60; put++) await call(connection, methods.put, { key: `k${writer}` });
+  });
+  await Promise.all(writers);
+  follower.start();
+  await cluster.ready();
+  const { text } = await leader.probe('/metrics');
+  assert.equal(/^etcd_network_snapshot_send_success (\d+)/m.exec(text)?.[1], '0');
+});
