@@ -28,6 +28,8 @@ export default tseslint.config(
       'dist/**',
       'coverage/**',
       'reference/**',
+      '.ci/site/dist/**',
+      '.ci/site/.vitepress/.temp/**',
       'node_modules/**',
       '.raftkv-dev/**',
       'test/package/consumer/**',

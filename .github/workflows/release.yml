@@ -1,0 +1,133 @@
+# Publishes a version when its tag is pushed. See "Release a version" in CONTRIBUTING.md.
+# Jobs that install npm packages have no credentials, and no job reads a cache.
+name: Release
+
+on:
+  push:
+    tags: ['v*']
+
+permissions:
+  contents: read
+
+concurrency: release
+
+defaults:
+  run:
+    # A login shell finds the programs that micromamba has installed.
+    shell: bash -leo pipefail {0}
+
+env:
+  REPOSITORY_URL: ${{ github.server_url }}/${{ github.repository }}
+  IMAGE_REGISTRY: ${{ vars.IMAGE_REGISTRY }}
+  NPM_REGISTRY: ${{ vars.NPM_REGISTRY }}
+  HELM: kubernetes-helm=4.2.0
+  SYFT: syft=1.44.0
+
+jobs:
+  package:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 24
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          environment-name: release
+          create-args: ${{ env.HELM }} ${{ env.SYFT }}
+      - run: npm ci
+      - run: .ci/release notes
+      - run: .ci/release chart
+      - run: .ci/release package
+      - run: npm test
+      - uses: actions/upload-artifact@v4
+        with:
+          name: release-package
+          path: release
+
+  # The Dockerfile runs the server to fill the compile cache, so each image is built natively.
+  image:
+    strategy:
+      matrix:
+        include:
+          - { architecture: amd64, os: ubuntu-24.04 }
+          - { architecture: arm64, os: ubuntu-24.04-arm }
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 30
+    env:
+      # An attestation would turn the image into an index, which `docker manifest` rejects.
+      BUILDX_NO_DEFAULT_ATTESTATIONS: 1
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 24
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          environment-name: release
+          create-args: ${{ env.SYFT }}
+      - run: .ci/release image ${{ matrix.architecture }}
+      - uses: actions/upload-artifact@v4
+        with:
+          name: release-${{ matrix.architecture }}
+          path: release
+
+  site:
+    uses: ./.github/workflows/site.yml
+
+  # Uses only GitHub's own actions, and the Docker, Helm and gh of the runner.
+  publish:
+    needs: [package, image, site]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    environment: release
+    permissions:
+      contents: write # for the release
+      packages: write # for the image and the chart
+      id-token: write # for npm's provenance and trusted publishing
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 24
+          registry-url: ${{ env.NPM_REGISTRY }}
+      - uses: actions/download-artifact@v4
+        with:
+          pattern: release-*
+          merge-multiple: true
+          path: release
+      - name: Log in to the image registry
+        env:
+          TOKEN: ${{ github.token }}
+        run: |
+          host=${IMAGE_REGISTRY%%/*}
+          docker login "$host" --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
+          helm registry login "$host" --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
+      - run: .ci/release publish
+        env:
+          # A secret of the environment. Only the first release needs it.
+          NODE_AUTH_TOKEN: ${{ secrets.NPM_TOKEN }}
+      - run: .ci/release announce
+        env:
+          GH_TOKEN: ${{ github.token }}
+
+  deploy-site:
+    needs: publish
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    environment:
+      name: github-pages
+      url: ${{ steps.deploy.outputs.page_url }}
+    permissions:
+      pages: write
+      id-token: write
+    steps:
+      - id: deploy
+        uses: actions/deploy-pages@v4

@@ -1,0 +1,33 @@
+# Builds and tests the documentation site. Only release.yml deploys it.
+name: Site
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+  workflow_call:
+
+permissions:
+  contents: read
+
+jobs:
+  site:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    env:
+      REPOSITORY_URL: ${{ github.server_url }}/${{ github.repository }}
+      SITE_BASE: ${{ vars.SITE_BASE || format('/{0}/', github.event.repository.name) }}
+      CHROMIUM: google-chrome
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 24
+      - run: npm ci && npm ci --prefix .ci/site
+      - run: npm run build --prefix .ci/site
+      - run: npm test --prefix .ci/site
+      - uses: actions/upload-pages-artifact@v3
+        with:
+          path: .ci/site/dist/html
