@@ -57,11 +57,13 @@ before(async () => {
     // Otherwise it waits forever for a paused member.
     defaultCallOptions: ({ isStream }) => (isStream ? {} : { deadline: Date.now() + 3_000 }),
   });
+  const rival = await connect({ endpoints: cluster.endpoints });
+  endings.push(() => rival.close());
   writers = new Writers(cluster, 4);
   workloads = [
     writers.reads(),
     writers.puts(client),
-    ...[1, 2].flatMap(() => [locks(client, lock), terms(client, office)]),
+    ...[client, rival].flatMap((one) => [locks(one, lock), terms(one, office)]),
     ...['npm etcd3', 'another npm etcd3'].map((name) => transactions(npm, name)),
   ];
   await watchWriters();
