@@ -29,7 +29,11 @@ const MIN_SAMPLE_INTERVAL_MS = 2_000;
 const APPLICATION_KEYS = 6;
 const KEPT_BACKUPS = 3;
 const MEMBERS = ['m1', 'm2', 'm3'];
-/** The other member and the application are never restarted, because that would hide a leak. */
+/**
+ * This member and the application are never restarted, because that would hide a leak. The member
+ * leads between the faults, so that it also reveals a leak in the state of a leader.
+ */
+const LONG_RUNNING = 'm1';
 const RESTARTED = ['m2', 'm3'];
 
 interface SoakOptions {
@@ -37,6 +41,8 @@ interface SoakOptions {
   readonly objects: number;
   readonly picture: string | undefined;
 }
+
+type MoveLeader = (name: string) => Promise<unknown>;
 
 const faultInterval = (minutes: number) =>
   Math.min(
@@ -69,7 +75,9 @@ export async function soak(options: SoakOptions, folder: string): Promise<void> 
   }
 
   const shape = { bootstrap: 'join', members: MEMBERS.length, delayMs: 0 } as const;
-  await Testbed.run({ ...shape, folder, argsOf }, async (testbed) => {
+  const moveLeader = (name: string) => eventually(() => raftkv('move-leader', name));
+  const shortfalls = await Testbed.run({ ...shape, folder, argsOf }, async (testbed) => {
+    await moveLeader(LONG_RUNNING);
     await raftkv('user', 'add', `app:${password}`);
     await raftkv('role', 'add', 'app');
     await raftkv('role', 'grant-permission', 'app', 'readwrite', 'app/', '--prefix');
@@ -85,12 +93,15 @@ export async function soak(options: SoakOptions, folder: string): Promise<void> 
     await load.start();
 
     const test = new Soak(testbed, application, load, charts, minutes);
-    await Promise.all([test.measure(draw), test.causeFaults(clients)]);
+    await Promise.all([test.measure(draw), test.causeFaults(clients, moveLeader)]);
     await load.finish();
     await checkBackups(backups, 2 * faultInterval(minutes) * MINUTE_MS);
-    console.log(`No write was lost in ${charts.faultMinutes.length} faults:`, load.counts);
+    const { outcomes, watches } = load;
+    console.log(`No write was lost in ${charts.faultMinutes.length} faults:`, outcomes, watches);
+    return load.shortfalls();
   });
-  judgeGrowth(charts);
+  const violations = [...findGrowth(charts), ...shortfalls];
+  if (violations.length > 0) throw new Error(violations.join('\n'));
 }
 
 /** Writes the files that the members need. Each keeps a port without TLS for the probes. */
@@ -171,8 +182,8 @@ class Soak {
     this.charts.add('descriptors', name, this.#minute, readdirSync(`/proc/${pid}/fd`).length);
   }
 
-  async causeFaults(clients: readonly Coordinator[]): Promise<void> {
-    const faults = Object.entries(faultsOf(this.testbed));
+  async causeFaults(clients: readonly Coordinator[], moveLeader: MoveLeader): Promise<void> {
+    const faults = Object.entries(faultsOf(this.testbed, moveLeader));
     const interval = faultInterval(this.minutes);
     for (let count = 1; count * interval < this.minutes; count++) {
       await sleep(Math.max(0, count * interval - this.#minute) * MINUTE_MS);
@@ -182,6 +193,7 @@ class Soak {
       this.#isInFault = true;
       await cause();
       await this.testbed.recovered();
+      await moveLeader(LONG_RUNNING);
       for (const c of clients) await eventually(() => c.put('probe', ''));
       this.load.latencies.length = 0;
       this.#isInFault = false;
@@ -191,29 +203,32 @@ class Soak {
 
   /** Resolves when the watches, each job and the locks have worked again. */
   async #progress(c: Coordinator): Promise<void> {
-    const { events } = this.load.counts;
+    const { watches } = this.load;
+    const before = watches.map(({ events }) => events);
     await eventually(() => c.delete({ prefix: 'app/done/' }));
     await eventually(async () => {
       const done = await c.keys('app/done/');
       const problem = `VIOLATED the application has stopped working:\n${this.application.output}`;
       assert.ok(done.length === APPLICATION_KEYS, problem);
-      assert.ok(this.load.counts.events > events, 'VIOLATED the watches have stopped');
+      const haveEvents = watches.every(({ events }, place) => events > before[place]!);
+      assert.ok(haveEvents, 'VIOLATED a watch has stopped');
     });
   }
 }
 
-function faultsOf(testbed: Testbed): Faults {
+function faultsOf(testbed: Testbed, moveLeader: MoveLeader): Faults {
   const restarted = RESTARTED.map((name) => testbed.cluster.member(name));
-  const restartOne = async (signal: NodeJS.Signals) => {
-    const leader = await testbed.leader();
-    await testbed.restart([restarted.includes(leader) ? leader : pick(restarted)], signal);
+  const restartLeader = async (signal: NodeJS.Signals) => {
+    const leader = pick(restarted);
+    await moveLeader(leader.name);
+    await testbed.restart([leader], signal);
   };
   return {
     'cut off the leader': async () => testbed.cutOff(await testbed.leader()),
-    'kill a member': () => restartOne('SIGKILL'),
+    'kill the leader': () => restartLeader('SIGKILL'),
     'pause the leader': async () => testbed.pause(await testbed.leader()),
     'cut off a follower': async () => testbed.cutOff(await testbed.follower()),
-    'stop a member': () => restartOne('SIGTERM'),
+    'stop the leader': () => restartLeader('SIGTERM'),
     'kill two members': () => testbed.restart(restarted, 'SIGKILL'),
   };
 }
@@ -230,7 +245,7 @@ function checkBackups(folder: string, maxAgeMs: number): Promise<void> {
   });
 }
 
-function judgeGrowth(charts: Charts): void {
+function findGrowth(charts: Charts): string[] {
   console.log('The medians of the second, third and fourth quarter:');
   const violations: string[] = [];
   for (const { quantity, name, medians, isGrowing } of charts.trends()) {
@@ -239,7 +254,7 @@ function judgeGrowth(charts: Charts): void {
     const isJudged = quantity === 'disk' || !RESTARTED.includes(name);
     if (isGrowing && isJudged) violations.push(`VIOLATED ${quantity} (${name}) grows: ${medians}`);
   }
-  if (violations.length > 0) throw new Error(violations.join('\n'));
+  return violations;
 }
 
 /** The member can remove files and folders meanwhile. */
