@@ -26,7 +26,7 @@ function membersOf(text: string): ObservedMember[] {
     return {
       id: BigInt(position + 1),
       name,
-      peerURLs: [`http://${valueOf('at') ?? name}:2380`],
+      peerURLs: [`http://${valueOf('at') ?? name}:${valueOf('port') ?? 2380}`],
       clientURLs: [],
       zone: valueOf('zone') ?? '',
       isLearner: is('learner'),
@@ -127,7 +127,6 @@ for (const [title, text, expected, voters = 3] of [
     'no change',
   ],
   ['waits before a zone gets a majority', `${XY}, c zone=z silent=599`, 'no change'],
-  ['waits before a host gets a majority', 'a, b, c silent=599, d learner at=a', 'no change'],
   [
     'waits before a zone gets three of five votes',
     `${XY}, e zone=x, f zone=y, c zone=z silent=599`,
@@ -138,6 +137,13 @@ for (const [title, text, expected, voters = 3] of [
   ['gives a zone a majority if a voter stops', `${XY}, c zone=z stopping`, 'a b d'],
   ['replaces a voter within its zone', `${XY}, c zone=z silent=5, e learner zone=z`, 'a b e'],
   ['does not wait if a zone has a majority already', `${XY}, c zone=y silent=5`, 'a b d'],
+  [
+    'waits before a host gets a majority',
+    'a, b, c silent=5, d learner at=a port=2381',
+    'no change',
+  ],
+  // The member list still has the former address of `a`, which `d` has received since.
+  ['does not wait because of a reused address', 'a, b, c silent=5, d learner at=a', 'a b d'],
   ['does not wait to go down to one voter', `${XY}, c zone=z silent=5`, 'a', 1],
 ] as const) {
   test(`the leader ${title}`, () => {

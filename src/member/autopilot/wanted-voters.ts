@@ -129,8 +129,11 @@ function mustWait(
 }
 
 function hasZoneMajority(voters: readonly ObservedMember[]): boolean {
+  // Two members cannot run at one address. If the member list says so, one of them has moved to an
+  // unknown host, so they count as one member of the listed host.
+  const placeOf = ({ id, zone, peerURLs }: ObservedMember) => (zone ? id : peerURLs.join());
   const zones = [...groupBy(voters, failureDomain).values()];
-  return zones.some((zone) => zone.length >= majoritySize(voters.length));
+  return zones.some((zone) => new Set(zone.map(placeOf)).size >= majoritySize(voters.length));
 }
 
 /** The members that must be promoted or demoted so that the voters are those in `wanted`. */
