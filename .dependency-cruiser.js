@@ -2,7 +2,7 @@
 // types.
 
 /** The folders of src, each with those that it may import. */
-const MAY_IMPORT = {
+export const MAY_IMPORT = {
   lib: [],
   net: ['lib'],
   admission: ['net', 'lib'],

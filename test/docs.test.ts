@@ -152,6 +152,20 @@ test('docs/explanation/architecture.md describes every folder of src', () => {
   );
 });
 
+test('docs/explanation/architecture.md lists each folder before those that it may import', async () => {
+  const rules = new URL('../.dependency-cruiser.js', import.meta.url).href;
+  const { MAY_IMPORT } = (await import(rules)) as { MAY_IMPORT: Record<string, string[]> };
+  const text = read(join(root, 'docs/explanation/architecture.md'));
+  const rows = [...text.matchAll(/^\| \[?`src\/(\w+)`/gm)].map(([, folder]) => folder);
+  assert.deepEqual(rows.toSorted(), Object.keys(MAY_IMPORT).sort());
+  const upward = Object.entries(MAY_IMPORT).flatMap(([folder, imported]) =>
+    imported
+      .filter((other) => rows.indexOf(other) < rows.indexOf(folder))
+      .map((other) => `${folder} may import ${other}`),
+  );
+  assert.deepEqual(upward, []);
+});
+
 test('functions, classes and fields that the descriptions of the code name exist', () => {
   const code = ['src', 'proto']
     .flatMap((folder) =>

@@ -257,10 +257,10 @@ class Lane {
   /**
    * Returns a ticket if the request may start at once. This is a hot path.
    *
-   * @param weight a positive integer
+   * @param cost the weight of the request before `Owner.costFactor` is applied, a positive integer
    * @param now clock reading (ms)
    */
-  tryEnter({ budget }: AdmittedCall, weight: number, now: number): Ticket | null {
+  tryEnter({ budget }: AdmittedCall, cost: number, now: number): Ticket | null {
     if (!budget || budget.owner === MEMBER) return BYPASS;
     const { owner } = budget;
     const isProbeLate = this.#probe && now - this.#probe.startedAt > this.#targetMs();
@@ -268,6 +268,7 @@ class Lane {
       this.#window = Math.max(MIN_WINDOW, this.#inFlight());
     }
     if (!this.#canStart(owner)) return null;
+    const weight = owner.costFactor * cost;
     this.#queueCredit = this.#waiters.size > 0 ? this.#queueCredit + weight : 0;
     return this.#begin(owner, weight, now);
   }
@@ -278,17 +279,18 @@ class Lane {
    */
   enter(
     call: AdmittedCall,
-    weight: number,
+    cost: number,
     now: number,
     start: Waiter['start'],
     fail: Waiter['fail'],
   ): void {
     const { budget, remainingMs = Infinity, unreadMs = 0 } = call;
-    const ticket = this.tryEnter(call, weight, now);
+    const ticket = this.tryEnter(call, cost, now);
     // A call without a budget always gets a ticket. Testing `budget` only narrows its type.
     if (ticket || !budget) return start(ticket ?? BYPASS);
 
     const { owner } = budget;
+    const weight = owner.costFactor * cost;
     const deadline = now + this.#timeLeft(call);
     const waiter = { budget, weight, deadline, timeoutMs: remainingMs + unreadMs, start, fail };
     const backlog = this.#queue.turnsBefore(owner.path) * this.#meanWeight;

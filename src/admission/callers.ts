@@ -1,3 +1,9 @@
+/**
+ * The requests and the CPU time of an unauthenticated client count this many times. Otherwise any
+ * user could get a second full share by also connecting without credentials.
+ */
+const UNAUTHENTICATED_COST = 4;
+
 /** The caller on whose behalf work is done or memory is held. */
 export class Owner {
   /**
@@ -5,6 +11,8 @@ export class Owner {
    * hosts of a user, then among the connections of a host.
    */
   readonly path: readonly unknown[];
+  /** Admission control and the scheduler multiply the cost of this caller's work by this factor. */
+  readonly costFactor: number;
 
   /**
    * @param user the user name. It is null until the client has authenticated, and the empty string
@@ -16,6 +24,7 @@ export class Owner {
     readonly connectionId: number,
   ) {
     this.path = [user, host, connectionId];
+    this.costFactor = user === null ? UNAUTHENTICATED_COST : 1;
   }
 }
 

@@ -7,11 +7,6 @@ import { CallerTree } from './callers.js';
  * expensive.
  */
 const MAX_ROUNDS = 50;
-/**
- * The cost of an item is multiplied by this factor if its client is unauthenticated. Otherwise any
- * user could get a second full share by also connecting without credentials.
- */
-const UNAUTHENTICATED_COST = 4;
 
 /**
  * A queue in which groups take turns, and the subgroups of each group take turns in the same way
@@ -90,8 +85,7 @@ export class FairQueue<T> extends CallerTree {
    */
   charge(turns: number, maxRounds = MAX_ROUNDS): void {
     for (let group = this.#current; group; group = group.#current) {
-      const cost = group.name === null ? UNAUTHENTICATED_COST * turns : turns;
-      group.#usedTurns += Math.min(cost, maxRounds);
+      group.#usedTurns += Math.min(turns, maxRounds);
     }
   }
 

@@ -36,8 +36,9 @@ export interface Slice {
 /** A slice that never ends, for work that no scheduler interrupts. */
 export const ENDLESS: Slice = { isOver: false };
 
-class Lane {
-  readonly queue = new FairQueue<{ readonly owner: Owner; readonly task: Task }>();
+/** The tasks of one work class. */
+class WorkQueue {
+  readonly tasks = new FairQueue<{ readonly owner: Owner; readonly task: Task }>();
   isRunning = false;
   #untimed = 0;
 
@@ -50,7 +51,7 @@ class Lane {
 
   /** Whether the scheduler may run the next task immediately, without timing it. */
   skipsReading(): boolean {
-    if (this.queue.amount > 0 || this.isRunning) return false;
+    if (this.tasks.amount > 0 || this.isRunning) return false;
     this.#untimed = (this.#untimed + 1) % this.tasksPerReading;
     return this.#untimed > 0;
   }
@@ -68,16 +69,16 @@ class Lane {
  * waiting, a turn is open and the next turn is already scheduled.
  */
 export class TurnScheduler implements Slice {
-  readonly #lanes: Readonly<Record<WorkClass, Lane>> = {
-    consensus: new Lane(),
-    apply: new Lane(),
-    admission: new Lane(),
-    watches: new Lane(),
-    gets: new Lane(GETS_PER_READING),
-    reads: new Lane(),
-    input: new Lane(),
+  readonly #queues: Readonly<Record<WorkClass, WorkQueue>> = {
+    consensus: new WorkQueue(),
+    apply: new WorkQueue(),
+    admission: new WorkQueue(),
+    watches: new WorkQueue(),
+    gets: new WorkQueue(GETS_PER_READING),
+    reads: new WorkQueue(),
+    input: new WorkQueue(),
   };
-  readonly #inOrder = Object.values(this.#lanes);
+  readonly #inOrder = Object.values(this.#queues);
   /**
    * The clock readings (ms) at which the turn and the slice end. `#turnEnd` is null while no turn
    * is open, and `#sliceEnd` is null while no task is running.
@@ -120,25 +121,25 @@ export class TurnScheduler implements Slice {
    * slice of the calling task. This is a hot path.
    */
   run(workClass: WorkClass, owner: Owner, task: Task): void {
-    const lane = this.#lanes[workClass];
-    if (lane.skipsReading()) {
-      if (this.#runSlice(lane, task, this.#sliceEnd)) this.defer(workClass, owner, task);
+    const work = this.#queues[workClass];
+    if (work.skipsReading()) {
+      if (this.#runSlice(work, task, this.#sliceEnd)) this.defer(workClass, owner, task);
       return;
     }
     const now = this.clock.now();
     const end = this.#sliceEnd ?? this.#turnEnd ?? now + TURN_MS - this.#spentMs;
-    const mustWait = now >= end || lane.isRunning || lane.queue.amount > 0;
-    const hasWorkLeft = mustWait || this.#runSlice(lane, task, end);
-    if (hasWorkLeft) lane.queue.push(owner.path, { owner, task });
+    const mustWait = now >= end || work.isRunning || work.tasks.amount > 0;
+    const hasWorkLeft = mustWait || this.#runSlice(work, task, end);
+    if (hasWorkLeft) work.tasks.push(owner.path, { owner, task });
     if (this.#turnEnd !== null) return;
-    if (this.#sliceEnd === null) this.#spentMs += lane.tasksPerReading * (this.clock.now() - now);
+    if (this.#sliceEnd === null) this.#spentMs += work.tasksPerReading * (this.clock.now() - now);
     if (hasWorkLeft || this.#spentMs >= SLICE_MS) this.#openTurn(end);
   }
 
   /** Like `run`, but always queues `task` instead of calling it synchronously. */
   defer(workClass: WorkClass, owner: Owner, task: Task): void {
     this.#openTurn(this.#sliceEnd ?? this.clock.now() + TURN_MS);
-    this.#lanes[workClass].queue.push(owner.path, { owner, task });
+    this.#queues[workClass].tasks.push(owner.path, { owner, task });
   }
 
   /**
@@ -186,38 +187,39 @@ export class TurnScheduler implements Slice {
     this.#postponedUntil = null;
     this.#turnEnd = null;
     this.#spentMs = 0;
-    const waiting = this.#inOrder.filter(({ queue }) => queue.amount > 0);
-    for (const [place, lane] of waiting.entries()) {
+    const waiting = this.#inOrder.filter(({ tasks }) => tasks.amount > 0);
+    for (const [place, work] of waiting.entries()) {
       const now = this.clock.now();
       const leftMs = this.#openTurn(now + TURN_MS) - now;
-      this.#runLane(lane, now, now + leftMs / (waiting.length - place));
+      this.#runQueue(work, now, now + leftMs / (waiting.length - place));
     }
   };
 
   /**
-   * Runs the queued tasks of a lane until `end`, but returns early when a task has work left.
+   * Runs the queued tasks of a class until `end`, but returns early when a task has work left.
    * Returning early keeps turns short during a large read. It also puts the steps of that read in
    * different turns, even on a simulated clock, which does not advance during a step.
    */
-  #runLane(lane: Lane, now: number, end: number): void {
-    for (let next = lane.queue.shift(); next; next = now < end ? lane.queue.shift() : undefined) {
+  #runQueue(work: WorkQueue, now: number, end: number): void {
+    for (let next = work.tasks.shift(); next; next = now < end ? work.tasks.shift() : undefined) {
       const begunAt = now;
-      const sliceEnd = lane.queue.amount > 0 ? Math.min(end, now + SLICE_MS) : end;
-      const hasWorkLeft = this.#runSlice(lane, next.task, sliceEnd);
+      const sliceEnd = work.tasks.amount > 0 ? Math.min(end, now + SLICE_MS) : end;
+      const hasWorkLeft = this.#runSlice(work, next.task, sliceEnd);
       now = this.clock.now();
-      lane.queue.charge(Math.max((now - begunAt) / SLICE_MS, hasWorkLeft ? 1 : 0));
-      if (hasWorkLeft) return lane.queue.push(next.owner.path, next);
+      const slices = Math.max((now - begunAt) / SLICE_MS, hasWorkLeft ? 1 : 0);
+      work.tasks.charge(next.owner.costFactor * slices);
+      if (hasWorkLeft) return work.tasks.push(next.owner.path, next);
     }
   }
 
-  #runSlice(lane: Lane, task: Task, end: number | null): boolean {
+  #runSlice(work: WorkQueue, task: Task, end: number | null): boolean {
     const outerEnd = this.#sliceEnd;
     this.#sliceEnd = end;
-    lane.isRunning = true;
+    work.isRunning = true;
     try {
       return task();
     } finally {
-      lane.isRunning = false;
+      work.isRunning = false;
       this.#sliceEnd = outerEnd;
     }
   }

@@ -3,7 +3,7 @@ import { asError } from '../lib/errors.js';
 import type { Logger } from '../lib/logger.js';
 import { MemberError, type MemberErrorCode } from '../member/errors.js';
 import { type CallStatus, TOO_MANY_REQUESTS } from '../rpc/handlers.js';
-import { EtcdError, RESTORING, Status } from '../rpc/status.js';
+import { EtcdError, ProtocolText, Status } from '../rpc/status.js';
 
 function withCode(code: Status): (message: string) => CallStatus {
   return (message) => ({ code, message });
@@ -59,7 +59,7 @@ const STATUSES: Readonly<
     'etcdserver: permission is not granted to the role',
   ),
   KV_PERMISSION_DENIED: { code: Status.PERMISSION_DENIED, message: EtcdError.permissionDenied },
-  KV_ROOT_USER_NOT_FOUND: failedPrecondition('etcdserver: root user does not exist'),
+  KV_ROOT_USER_NOT_FOUND: failedPrecondition(EtcdError.noRootUser),
   KV_ROOT_ROLE_NOT_GRANTED: failedPrecondition(EtcdError.noRootRole),
   KV_INVALID_AUTH_MANAGEMENT: invalidArgument('etcdserver: invalid auth management'),
   KV_AUTH_NOT_ENABLED: failedPrecondition(EtcdError.authNotEnabled),
@@ -81,8 +81,8 @@ const STATUSES: Readonly<
     message: 'grpc: trying to send message larger than max',
   },
   KV_CORRUPT: etcd(Status.DATA_LOSS, 'corrupt cluster'),
-  KV_RESTORING: unavailable(RESTORING),
-  KV_NOT_CAPABLE: failedPrecondition('etcdserver: not capable'),
+  KV_RESTORING: unavailable(ProtocolText.restoring),
+  KV_NOT_CAPABLE: failedPrecondition(EtcdError.notCapable),
   MEMBER_TIMEOUT: unavailable(EtcdError.timeout),
   MEMBER_TIMEOUT_LEADER_FAILURE: unavailable(
     'etcdserver: request timed out, possibly due to previous leader failure',
@@ -165,7 +165,7 @@ export function toStatus(thrown: unknown, logger: Logger): CallStatus {
   if (error instanceof KvError) {
     if (error.code === 'KV_RESTORE_REFUSED') {
       const reason = error.message && `: ${error.message}`;
-      return failedPrecondition(`raftkv: the restore has failed${reason}`);
+      return failedPrecondition(ProtocolText.restoreFailed + reason);
     }
     if (error.code !== 'KV_MALFORMED_REQUEST') return STATUSES[error.code];
     return { code: Status.INTERNAL, message: error.message };

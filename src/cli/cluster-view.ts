@@ -5,7 +5,7 @@
 import type { Client } from '../client/client.js';
 import { ClientError, hasReason } from '../client/errors.js';
 import type { CallOptions } from '../client/types.js';
-import { formatId } from '../lib/ids.js';
+import { formatId, hasStarted } from '../lib/ids.js';
 import { remedyFor } from '../member/status/findings.js';
 import { judge, notAnswering, notStoring, type Verdict } from '../member/status/verdict.js';
 import { ClusterService, MaintenanceService } from '../rpc/generated/etcdserverpb.js';
@@ -70,7 +70,7 @@ export async function viewCluster(globals: Globals) {
   const members = described.members.map((member): MemberView => {
     const [endpoint = ''] = member.clientUrls;
     if (member.status) return { ...member, endpoint, isRunning: true, error: '' };
-    const error = member.name === '' ? 'has not started' : 'does not answer its peers';
+    const error = hasStarted(member) ? 'does not answer its peers' : 'has not started';
     if (ours.some(({ answer }) => answer.header.memberId === member.id)) {
       return { ...member, endpoint, isRunning: true, error };
     }
@@ -108,8 +108,7 @@ function describeCluster(asked: Globals, globals: Globals) {
         if (!(thrown instanceof ClientError)) throw thrown;
         return askEachMember(client, globals);
       });
-    // Members that run etcd or raftkv 0.3.0 send no verdict. In that case, compute it here by the
-    // rules that newer members use.
+    // There is no verdict if each member was asked directly. Compute it by the same rules.
     const verdict = response.verdict ?? judge(response.members, response.wantedVoters);
     return { ...response, clusterId, memberId, verdict: verdict as Verdict };
   });

@@ -1,13 +1,13 @@
 /* Connects commands to the cluster, and explains the errors of their calls. */
 import { text as readText } from 'node:stream/consumers';
 import type { ClusterClient } from '../client/cluster-client.js';
-import { ClientError, type ClientErrorCode } from '../client/errors.js';
+import { ClientError, type ClientErrorCode, NOT_GRPC } from '../client/errors.js';
 import type { Answer, CallOptions } from '../client/types.js';
 import { asError, RaftkvError } from '../lib/errors.js';
 import { describeFileError } from '../lib/files.js';
 import type { Input } from '../rpc/message.js';
 import type { Method } from '../rpc/service.js';
-import { EtcdError } from '../rpc/status.js';
+import { EtcdError, ProtocolText } from '../rpc/status.js';
 import { TlsFileError } from '../tls/certificate-files.js';
 import {
   type Command,
@@ -31,7 +31,7 @@ export async function withClient<T>(
     return await work(client);
   } catch (thrown) {
     // A process that is waiting serves only HTTP.
-    if (asError(thrown).message.includes('this port does not serve gRPC')) {
+    if (asError(thrown).message.includes(NOT_GRPC)) {
       await throwIfWaiting(globals);
     }
     throw thrown;
@@ -47,7 +47,7 @@ async function throwIfWaiting(globals: Globals): Promise<void> {
   // Ignore a failure of /readyz, because the error of the original call is more useful.
   const { answers } = await askEach(globals.endpoints, (endpoint) => readReadyz(globals, endpoint));
   const lines = answers
-    .filter(({ answer }) => answer.startsWith('waiting to join a cluster: '))
+    .filter(({ answer }) => answer.startsWith(ProtocolText.waiting))
     .map(({ endpoint, answer }) => `${endpoint} is ${answer.trim()}`);
   if (lines.length > 0) throw new WaitingError(ExitCode.error, lines.join('\n'));
 }
@@ -206,7 +206,7 @@ const LOGIN_FAILURE = /: authentication failed, /;
 /** Advice to append to particular server errors. */
 const ADVICE: ReadonlyMap<string, string> = new Map([
   [EtcdError.userEmpty, '; authentication is enabled: use --user'],
-  ['etcdserver: root user does not exist', '; create it with `raftkv user add root`'],
+  [EtcdError.noRootUser, '; create it with `raftkv user add root`'],
 ]);
 
 const UNREACHABLE_ADVICE =

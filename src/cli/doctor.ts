@@ -13,10 +13,9 @@ import { hasSameUrls, type HostPort, parseS3Url, parseUrl, toUrls } from '../con
 import { asError } from '../lib/errors.js';
 import { withParents } from '../lib/files.js';
 import { sendRequest } from '../lib/http.js';
-import { formatId } from '../lib/ids.js';
+import { formatId, shownName } from '../lib/ids.js';
 import { MIN_FREE_BYTES } from '../lib/limits.js';
 import { lookupUntil } from '../lib/names.js';
-import { shownName } from '../member/status/checks.js';
 import { notAnswering } from '../member/status/verdict.js';
 import { descriptorLimit } from '../net/descriptors.js';
 import { identityAtStart } from '../server/data-directory.js';

@@ -1,4 +1,4 @@
-import { formatId } from '../lib/ids.js';
+import { formatId, hasStarted } from '../lib/ids.js';
 import { ClusterService, type Member } from '../rpc/generated/etcdserverpb.js';
 import type { Invocation } from './command.js';
 import { send } from './connect.js';
@@ -16,7 +16,9 @@ type Listed = Pick<Member, 'ID' | 'name' | 'peerURLs'>;
  */
 export function findMemberId(members: readonly Listed[], text: string): bigint | null {
   const id = isId(text) ? parseId(text) : null;
-  const found = members.filter(({ ID, name }) => ID === id || (name !== '' && name === text));
+  const found = members.filter(
+    ({ ID, name }) => ID === id || (hasStarted({ name }) && name === text),
+  );
   if (found.length <= 1) return found[0]?.ID ?? id;
   const choices = found.map(({ ID, peerURLs }) => `${formatId(ID)} at ${peerURLs.join()}`);
   throw badArguments(

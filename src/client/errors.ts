@@ -1,7 +1,7 @@
 import { RaftkvError } from '../lib/errors.js';
 import { onAbort } from '../lib/on-abort.js';
 import { optionsCheck } from '../lib/options.js';
-import { EtcdError, RESTORING, Status } from '../rpc/status.js';
+import { EtcdError, ProtocolText, Status } from '../rpc/status.js';
 import { MalformedMessageError } from '../rpc/wire.js';
 import { ChannelError } from './channel.js';
 import { type ClientErrorReason, findReason } from './reasons.js';
@@ -128,7 +128,7 @@ const NOT_APPLIED = [
   EtcdError.noLeader,
   EtcdError.notForLearners,
   EtcdError.unhealthyCluster,
-  RESTORING,
+  ProtocolText.restoring,
   STREAM_REFUSED,
 ];
 
@@ -242,3 +242,6 @@ function classify(status: number, text: string): ClientErrorCode {
       return 'CLIENT_REJECTED';
   }
 }
+
+/** Part of the message of a CLIENT_UNREACHABLE error, if the endpoint answers without HTTP/2. */
+export const NOT_GRPC = 'this port does not serve gRPC';

@@ -12,7 +12,14 @@ import {
   type ChannelStreamListener,
   isAnswer,
 } from './channel.js';
-import { aborted, CLIENT_PORT_HINT, ClientError, unlessAborted, unreachable } from './errors.js';
+import {
+  aborted,
+  CLIENT_PORT_HINT,
+  ClientError,
+  NOT_GRPC,
+  unlessAborted,
+  unreachable,
+} from './errors.js';
 import { GrpcConnection } from './grpc-connection.js';
 import { FIRST_ADDRESS, SOCKET_SIGNAL, toGrpcTarget } from './grpc-resolver.js';
 import { createTlsSource, type TlsOptions } from './tls-options.js';
@@ -267,7 +274,7 @@ const EXPLANATIONS = new Map([
     // Matches the error that Node reports if the server's first bytes are not HTTP/2, and the error
     // of a TLS handshake that did not negotiate HTTP/2.
     /^Protocol error|the peer answers in HTTP\/1\.1/,
-    'this port does not serve gRPC; is it a replica that is waiting to join ' +
+    `${NOT_GRPC}; is it a replica that is waiting to join ` +
       '(see `raftkv status`), a proxy that supports only HTTP/1.1, ' +
       `a metrics port, or another program? ${CLIENT_PORT_HINT}`,
   ],

@@ -80,7 +80,10 @@ const DEFAULT_FOR_ZERO = [
 /** Cipher suites that Go still has, and OpenSSL does not. */
 const OBSOLETE_SUITE = /^TLS_\w+_WITH_(3DES|RC4)_/;
 
-/** In 0.2.0, `--allow-bootstrap` had this name. Using the old name is now an error. */
+/**
+ * The former name of `--allow-bootstrap`. It is an error even in the environment, where an unknown
+ * name causes only a warning, because ignoring it would allow a bootstrap.
+ */
 const RENAMED_FLAG = 'allow-founding';
 
 const BOOLEANS = new RegExp(

@@ -186,7 +186,7 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
 
   /**
    * A hot reload calls `startNode` again and creates a new coordinator. Its jobs must then replace
-   * those of the old code.
+   * the jobs of the old code.
    * @internal
    */
   onStartNode(): void {

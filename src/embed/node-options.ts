@@ -201,9 +201,6 @@ function unknownOption(prefix: string, name: string): ConfigError {
 
 function replicaConfig(cluster: ClusterOptions, given: GivenByProgram): LoadedConfig {
   const { discover, secret, voters, zone, allowBootstrap, ...others } = cluster;
-  if ('allowFounding' in others) {
-    throw new ConfigError('cluster.allowFounding was renamed: use cluster.allowBootstrap');
-  }
   const [unknown] = Object.keys(others);
   if (unknown !== undefined) {
     const known = ['discover', 'secret', 'voters', 'zone', 'allowBootstrap'];

@@ -31,7 +31,7 @@ export interface CallHead {
   readonly timeoutMs: number | undefined;
   /**
    * The value of `performance.now()` in the node when it sent the call. This field is absent if the
-   * node runs in a simulation or uses release 0.3.0.
+   * node runs in a simulation.
    */
   readonly sentAt?: number | undefined;
   readonly requireLeader: boolean | undefined;

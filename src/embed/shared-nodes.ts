@@ -93,8 +93,7 @@ export function requireSameMember(
  */
 function* flatten(options: object, prefix = ''): Iterable<[string, string | undefined]> {
   for (const [key, value] of Object.entries(options)) {
-    // A member that runs release 0.3.0 sends `allowBootstrap` under its former name.
-    const path = prefix + (key === 'allowFounding' ? 'allowBootstrap' : key);
+    const path = prefix + key;
     if (isObject(value)) yield* flatten(value, `${path}.`);
     else yield [path, JSON.stringify(value)];
   }

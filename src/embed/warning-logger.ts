@@ -1,25 +1,15 @@
-import { emitProcessWarning, LimitedLog, type Logger, silentLogger } from '../lib/logger.js';
+import {
+  emitProcessWarning,
+  LimitedLog,
+  type Logger,
+  RoutineWarning,
+  silentLogger,
+} from '../lib/logger.js';
 
 /** The minimum time between two warnings with the same message. */
 const QUIET_MS = 10 * 60_000;
 
-/** These warnings are not emitted, because any deploy, load spike or client can cause them. */
-const ROUTINE = new Set([
-  'aborted a snapshot transfer',
-  'apply request took too long',
-  'authentication failed',
-  'closed a connection',
-  'deleting log entries that conflict with the log of the leader',
-  'failed to connect to peer',
-  'failed to transfer the leadership',
-  'leadership was not transferred',
-  'no leader, serving only status and serializable reads',
-  'peer is unreachable',
-  'rejected a token',
-  'rejected connection',
-  'request took too long',
-  'this process was suspended, or the machine is overloaded',
-]);
+const ROUTINE: ReadonlySet<string> = new Set(Object.values(RoutineWarning));
 
 /**
  * Creates the logger that is used if the application provides none. It emits errors and important

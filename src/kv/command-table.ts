@@ -3,7 +3,13 @@ import * as own from '../rpc/generated/raftkv.commands.js';
 import { RestoreRequest } from '../rpc/generated/raftkv.status.js';
 import { Member } from '../rpc/generated/raftkv.store.js';
 import type { MessageType } from '../rpc/message.js';
-import { CommandKind } from './commands.js';
+import {
+  AuthOperation,
+  CommandKind,
+  decodeAuthCommand,
+  readKind,
+  readRequest,
+} from './commands.js';
 import { type KvError, notCapable } from './errors.js';
 
 interface CommandDescription {
@@ -30,6 +36,18 @@ interface CommandDescription {
   readonly isSizeLimited: boolean;
   /** Whether the command changes the member list, the cluster settings or the timeline. */
   readonly changesMembers: boolean;
+  /**
+   * Whether the command could remove one of the leases in `ids`. The leader does not renew such a
+   * lease while the command is in its log but not applied.
+   */
+  readonly mayEndLease: boolean | ((request: Buffer, ids: ReadonlySet<bigint>) => boolean);
+  /** Whether the command changes users or roles, or enables or disables authentication. */
+  readonly changesAuth: boolean | ((request: Buffer) => boolean);
+  /**
+   * The lane of admission control (docs/design/overload.md). A deletion or a transaction from a
+   * client gets its lane from its content instead; see `laneOf`.
+   */
+  readonly lane: 'writes' | 'urgentWrites';
 }
 
 /**
@@ -44,6 +62,9 @@ export const COMMANDS: Readonly<Record<CommandKind, CommandDescription>> = {
     refusedDuring: ['corrupt', 'noSpace', 'restore'],
     isSizeLimited: true,
     changesMembers: false,
+    mayEndLease: false,
+    changesAuth: false,
+    lane: 'writes',
   },
   [CommandKind.deleteRange]: {
     version: 4,
@@ -52,6 +73,9 @@ export const COMMANDS: Readonly<Record<CommandKind, CommandDescription>> = {
     refusedDuring: ['corrupt', 'restore'],
     isSizeLimited: true,
     changesMembers: false,
+    mayEndLease: false,
+    changesAuth: false,
+    lane: 'urgentWrites',
   },
   // During the alarm NOSPACE, a transaction is refused only if it contains a put; see
   // `AlarmTable.admitTxn`.
@@ -62,6 +86,9 @@ export const COMMANDS: Readonly<Record<CommandKind, CommandDescription>> = {
     refusedDuring: ['corrupt', 'restore'],
     isSizeLimited: true,
     changesMembers: false,
+    mayEndLease: false,
+    changesAuth: false,
+    lane: 'urgentWrites',
   },
   [CommandKind.compact]: {
     version: 4,
@@ -70,6 +97,9 @@ export const COMMANDS: Readonly<Record<CommandKind, CommandDescription>> = {
     refusedDuring: ['corrupt'],
     isSizeLimited: true,
     changesMembers: false,
+    mayEndLease: false,
+    changesAuth: false,
+    lane: 'urgentWrites',
   },
   // Publishes the name and client URLs of a member that has started.
   [CommandKind.publishMember]: {
@@ -79,6 +109,9 @@ export const COMMANDS: Readonly<Record<CommandKind, CommandDescription>> = {
     refusedDuring: [],
     isSizeLimited: false,
     changesMembers: true,
+    mayEndLease: false,
+    changesAuth: false,
+    lane: 'urgentWrites',
   },
   [CommandKind.leaseGrant]: {
     version: 4,
@@ -87,6 +120,9 @@ export const COMMANDS: Readonly<Record<CommandKind, CommandDescription>> = {
     refusedDuring: ['corrupt', 'noSpace', 'restore'],
     isSizeLimited: true,
     changesMembers: false,
+    mayEndLease: false,
+    changesAuth: false,
+    lane: 'writes',
   },
   [CommandKind.leaseRevoke]: {
     version: 4,
@@ -95,6 +131,9 @@ export const COMMANDS: Readonly<Record<CommandKind, CommandDescription>> = {
     refusedDuring: ['corrupt', 'restore'],
     isSizeLimited: true,
     changesMembers: false,
+    mayEndLease: (request, ids) => ids.has(etcd.LeaseRevokeRequest.decode(request).ID),
+    changesAuth: false,
+    lane: 'urgentWrites',
   },
   // Removes a lease that the leader has found to be expired.
   [CommandKind.leaseExpire]: {
@@ -104,6 +143,10 @@ export const COMMANDS: Readonly<Record<CommandKind, CommandDescription>> = {
     refusedDuring: [],
     isSizeLimited: false,
     changesMembers: false,
+    // The leader that proposed this command already refuses to renew the lease.
+    mayEndLease: false,
+    changesAuth: false,
+    lane: 'urgentWrites',
   },
   // Records the remaining time of leases.
   [CommandKind.leaseCheckpoint]: {
@@ -113,6 +156,9 @@ export const COMMANDS: Readonly<Record<CommandKind, CommandDescription>> = {
     refusedDuring: [],
     isSizeLimited: false,
     changesMembers: false,
+    mayEndLease: false,
+    changesAuth: false,
+    lane: 'urgentWrites',
   },
   // Changes users and roles; see `encodeAuthCommand`. A login is also a command of this kind, but
   // `RestoreTable.admit` exempts logins from `refusedDuring`, so users can log in during a restore.
@@ -134,6 +180,9 @@ export const COMMANDS: Readonly<Record<CommandKind, CommandDescription>> = {
     refusedDuring: ['restore'],
     isSizeLimited: true,
     changesMembers: false,
+    mayEndLease: (request) => decodeAuthCommand(request).operation === AuthOperation.userDelete,
+    changesAuth: (request) => decodeAuthCommand(request).operation !== AuthOperation.authenticate,
+    lane: 'urgentWrites',
   },
   // Raises or clears an alarm.
   [CommandKind.alarm]: {
@@ -143,6 +192,9 @@ export const COMMANDS: Readonly<Record<CommandKind, CommandDescription>> = {
     refusedDuring: [],
     isSizeLimited: false,
     changesMembers: false,
+    mayEndLease: false,
+    changesAuth: false,
+    lane: 'urgentWrites',
   },
   // By the time the state machine applies a membership change, the change has already taken effect
   // in Raft. The state machine must therefore never refuse it.
@@ -153,6 +205,9 @@ export const COMMANDS: Readonly<Record<CommandKind, CommandDescription>> = {
     refusedDuring: [],
     isSizeLimited: true,
     changesMembers: true,
+    mayEndLease: false,
+    changesAuth: false,
+    lane: 'urgentWrites',
   },
   // Sets the timeline id, unless it is already set.
   [CommandKind.setTimeline]: {
@@ -162,6 +217,9 @@ export const COMMANDS: Readonly<Record<CommandKind, CommandDescription>> = {
     refusedDuring: [],
     isSizeLimited: false,
     changesMembers: true,
+    mayEndLease: false,
+    changesAuth: false,
+    lane: 'urgentWrites',
   },
   // Sets the number of voters of a self-managed cluster.
   [CommandKind.setVoterCount]: {
@@ -171,6 +229,9 @@ export const COMMANDS: Readonly<Record<CommandKind, CommandDescription>> = {
     refusedDuring: [],
     isSizeLimited: true,
     changesMembers: true,
+    mayEndLease: false,
+    changesAuth: false,
+    lane: 'urgentWrites',
   },
   // Performs one step of restoring a backup into the running cluster.
   [CommandKind.restore]: {
@@ -180,6 +241,9 @@ export const COMMANDS: Readonly<Record<CommandKind, CommandDescription>> = {
     refusedDuring: [],
     isSizeLimited: false,
     changesMembers: false,
+    mayEndLease: true,
+    changesAuth: false,
+    lane: 'urgentWrites',
   },
 };
 
@@ -197,4 +261,24 @@ export function capabilityRefusal(kind: CommandKind, commandVersion: number): Kv
     `command ${kind} needs command version ${needed}, ` +
       `but the cluster has version ${commandVersion}`,
   );
+}
+
+/** Whether the command in the log entry `payload` could remove one of the leases in `ids`. */
+export function mayEndLease(payload: Buffer, ids: ReadonlySet<bigint>): boolean {
+  return evaluate(COMMANDS[readKind(payload) as CommandKind]?.mayEndLease, payload, ids);
+}
+
+/** Whether the command in the log entry `payload` changes users, roles or authentication. */
+export function changesAuth(payload: Buffer): boolean {
+  return evaluate(COMMANDS[readKind(payload) as CommandKind]?.changesAuth, payload, undefined);
+}
+
+/** The result is false for an empty, unknown or malformed command, because it has no effect. */
+function evaluate<T>(
+  column: boolean | ((request: Buffer, argument: T) => boolean) | undefined,
+  payload: Buffer,
+  argument: T,
+): boolean {
+  if (typeof column !== 'function') return column === true;
+  return readRequest(payload, (request) => column(request, argument)) ?? false;
 }

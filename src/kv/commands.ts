@@ -1,5 +1,4 @@
 import { asError } from '../lib/errors.js';
-import { LeaseRevokeRequest } from '../rpc/generated/etcdserverpb.js';
 import { Member } from '../rpc/generated/raftkv.store.js';
 import { MalformedMessageError } from '../rpc/wire.js';
 import { type Credentials, TRUSTED } from './auth/permissions.js';
@@ -150,42 +149,14 @@ export function decodeCommand(payload: Buffer): Command {
  * including a malformed one.
  */
 export function decodePublication(payload: Buffer): Member | null {
-  return decodeRequest(payload, CommandKind.publishMember, Member);
+  if (readKind(payload) !== CommandKind.publishMember) return null;
+  return readRequest(payload, (request) => Member.decode(request));
 }
 
-/**
- * Whether the command in `payload` could remove one of the leases in `ids`. A revocation removes
- * the lease that it names. Restoring a backup or deleting a user could remove any lease.
- *
- * The leader calls this to decide whether a lease renewal must wait for the command. The result is
- * false for a `leaseExpire` command. A renewal need not wait for that command, because the leader
- * that proposed it already refuses to renew the expired lease.
- */
-export function mayEndLease(payload: Buffer, ids: ReadonlySet<bigint>): boolean {
-  if (readKind(payload) === CommandKind.restore) return true;
-  const revocation = decodeRequest(payload, CommandKind.leaseRevoke, LeaseRevokeRequest);
-  if (revocation) return ids.has(revocation.ID);
-  return readAuthOperation(payload) === AuthOperation.userDelete;
-}
-
-/** Whether `payload` changes users or roles, or enables or disables authentication. */
-export function changesAuth(payload: Buffer): boolean {
-  const operation = readAuthOperation(payload);
-  return operation !== undefined && operation !== AuthOperation.authenticate;
-}
-
-function readAuthOperation(payload: Buffer): AuthOperation | undefined {
-  return decodeRequest(payload, CommandKind.auth, { decode: decodeAuthCommand })?.operation;
-}
-
-function decodeRequest<T>(
-  payload: Buffer,
-  kind: CommandKind,
-  codec: { decode(bytes: Buffer): T },
-): T | null {
-  if (readKind(payload) !== kind) return null;
+/** Calls `read` with the request of a command. Returns null if either of them is malformed. */
+export function readRequest<T>(payload: Buffer, read: (request: Buffer) => T): T | null {
   try {
-    return codec.decode(decodeCommand(payload).request);
+    return read(decodeCommand(payload).request);
   } catch (error) {
     if (asKvError(error) === null) throw error;
     return null;
@@ -197,7 +168,8 @@ export function isMemberChange(payload: Buffer): boolean {
   return readKind(payload) === CommandKind.changeMember;
 }
 
-function readKind(payload: Buffer): number {
+/** Returns 0 for an empty entry. The number need not be a kind that this build knows. */
+export function readKind(payload: Buffer): number {
   return (payload[0] ?? 0) & ~(TRUSTED_BIT | CREDENTIALS_BIT);
 }
 

@@ -32,7 +32,7 @@ export async function retryForDescriptor<T>(attempt: () => Promise<T>): Promise<
     try {
       return await attempt();
     } catch (thrown) {
-      // LevelDB's errors have no errno. The second text is that of musl.
+      // LevelDB's errors have no errno. musl uses the second text.
       const { message } = asError(asError(thrown).cause ?? thrown);
       const isExhausted = /too many open files|no file descriptors|^ENFILE/i.test(message);
       if (!isExhausted || waitedMs >= DESCRIPTOR_WAIT_MS) throw thrown;

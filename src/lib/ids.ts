@@ -7,3 +7,13 @@ export function formatId(id: bigint): string {
 export function formatPaddedId(id: bigint): string {
   return formatId(id).padStart(16, '0');
 }
+
+/** A member publishes its name when it first starts. Until then, as in etcd, the name is empty. */
+export function hasStarted(member: { readonly name: string }): boolean {
+  return member.name !== '';
+}
+
+/** Returns the member's name, or its id if it has never started. */
+export function shownName(member: { readonly id: bigint; readonly name: string }): string {
+  return hasStarted(member) ? member.name : formatId(member.id);
+}

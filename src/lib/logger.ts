@@ -84,6 +84,27 @@ export const silentLogger: Logger = {
 };
 
 /**
+ * The warnings that any deploy, load spike or client can cause. An embedded node without a logger
+ * does not report them.
+ */
+export const RoutineWarning = {
+  authFailed: 'authentication failed',
+  connectionClosed: 'closed a connection',
+  connectionRejected: 'rejected connection',
+  dialFailed: 'failed to connect to peer',
+  logConflict: 'deleting log entries that conflict with the log of the leader',
+  noLeader: 'no leader, serving only status and serializable reads',
+  peerUnreachable: 'peer is unreachable',
+  slowApply: 'apply request took too long',
+  slowRequest: 'request took too long',
+  snapshotAborted: 'aborted a snapshot transfer',
+  suspended: 'this process was suspended, or the machine is overloaded',
+  tokenRejected: 'rejected a token',
+  transferAbandoned: 'leadership was not transferred',
+  transferFailed: 'failed to transfer the leadership',
+} as const;
+
+/**
  * By default, at most one line of each kind is logged in this interval. Without a limit, a rejected
  * peer that retries many times per second would flood the log.
  */

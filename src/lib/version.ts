@@ -14,7 +14,7 @@ export function lowestVersion(versions: readonly [string, ...string[]]): string 
  * Whether version `one` is lower than version `other`. This function avoids `localeCompare`, whose
  * first call loads megabytes of collation data.
  */
-function isBelow(one: string, other: string): boolean {
+export function isBelow(one: string, other: string): boolean {
   const numbers = (version: string) =>
     /^\d+\.\d+\.\d+/.exec(version)?.[0].split('.').map(Number) ?? [-1, -1, -1];
   const differences = numbers(one).map((number, place) => number - numbers(other)[place]!);
@@ -36,12 +36,8 @@ export const ETCD_VERSION = '3.7.1';
 /** The value that raftkv reports for what etcd calls the cluster version and storage version. */
 export const ETCD_CLUSTER_VERSION = `${withoutPatch(ETCD_VERSION)}.0`;
 
-/**
- * The advice that is added to error messages when some members still run raftkv 0.2.0. This build
- * is not compatible with that release.
- */
-export const UPGRADE_THROUGH_BRIDGE =
-  'upgrade all members to 0.3.0 first; see docs/how-to/upgrade.md, "From 0.2.0"';
+/** The oldest release that can share a cluster with this build (docs/decisions/0026). */
+export const OLDEST_PEER_VERSION = '0.4.0';
 
 /** What `--version` prints. The first two lines have the format of `etcdctl version`. */
 export function versionText(): string {

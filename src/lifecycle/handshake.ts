@@ -1,24 +1,18 @@
 import type { Clock } from '../lib/clock.js';
 import { formatId } from '../lib/ids.js';
-import { UPGRADE_THROUGH_BRIDGE, VERSION } from '../lib/version.js';
+import { shortText } from '../lib/logger.js';
+import { isBelow, OLDEST_PEER_VERSION, VERSION } from '../lib/version.js';
 import { isSameCluster, relate } from '../member/identity/cluster-identity.js';
 import type { MemberIdentity } from '../member/identity/member-identity.js';
 import { REMOVED_TEXT } from '../member/membership/membership.js';
 import type { PeerAddress } from '../raft/ports.js';
 import type { Introduction } from '../rpc/generated/raftkv.raft.js';
 import type { CallStatus } from '../rpc/handlers.js';
-import { Status } from '../rpc/status.js';
+import { ProtocolText, Status } from '../rpc/status.js';
 import type { Caller, Handshake, HandshakeAnswer } from '../transport/handshake.js';
 
 /** Callers that are not members can trigger at most one survey in this interval. */
 const ASK_INTERVAL_MS = 1_000;
-
-/*
- * Do not change the texts of these two refusals, or REMOVED_TEXT. A refused member compares the
- * exact text to decide how to react.
- */
-const REPLACED = 'the cluster was repaired without the member that calls';
-const FORGOTTEN = 'the leader has lost the entry that added the member that calls';
 
 const OTHER_TIMELINE =
   'timeline mismatch: the cluster was bootstrapped or restored again, and only one of the two ' +
@@ -67,7 +61,7 @@ export class MemberHandshake implements Handshake {
     const { fromId, isForEntries, incarnation } = theirs;
     const mismatch = this.#findMismatch(theirs);
     if (mismatch) return { refusal: mismatch };
-    if (identity.reportIfForgotten(theirs)) return { refusal: denied(FORGOTTEN) };
+    if (identity.reportIfForgotten(theirs)) return { refusal: denied(ProtocolText.forgotten) };
     const problem = await this.#checkMembership(theirs, caller);
     if (problem !== null) return { refusal: denied(problem) };
 
@@ -93,8 +87,8 @@ export class MemberHandshake implements Handshake {
   }
 
   onRefused(peer: bigint, reason: string): void {
-    if (reason === REPLACED) this.parts.onRepairClaimed();
-    if (reason === FORGOTTEN) this.parts.identity.onForgottenBy(peer);
+    if (reason === ProtocolText.replaced) this.parts.onRepairClaimed();
+    if (reason === ProtocolText.forgotten) this.parts.identity.onForgottenBy(peer);
   }
 
   checkRequest(peer: bigint): string | null {
@@ -109,13 +103,16 @@ export class MemberHandshake implements Handshake {
     const { memberId, identity } = this.parts;
     const { fromId, toId } = theirs;
     const mismatch = (message: string) => ({ code: Status.FAILED_PRECONDITION, message });
-    if (relate(identity, theirs) === 'predecessor') return mismatch(REPLACED);
+    if (relate(identity, theirs) === 'predecessor') return mismatch(ProtocolText.replaced);
     // Use the same text as etcd, whose tools show it when a member is started with another
     // cluster's addresses.
     if (theirs.clusterId !== identity.clusterId) return mismatch('cluster ID mismatch');
     if (!isSameCluster(identity, theirs)) return mismatch(OTHER_TIMELINE);
-    if (!theirs.skipsVersion1) {
-      return mismatch(`a member runs raftkv 0.2.0; ${UPGRADE_THROUGH_BRIDGE}`);
+    if (isBelow(theirs.version, OLDEST_PEER_VERSION)) {
+      return mismatch(
+        `a member runs raftkv ${shortText(theirs.version)}, which cannot share a cluster with ` +
+          `${VERSION}; upgrade one release at a time, until all members run ${OLDEST_PEER_VERSION}`,
+      );
     }
     const [own, caller, wanted] = [memberId, fromId, toId].map(formatId);
     if (toId !== memberId) {
@@ -131,8 +128,7 @@ export class MemberHandshake implements Handshake {
     const { identity, isRemoved, peers, askForMembers, clock } = this.parts;
     const { fromId } = theirs;
     if (isRemoved(fromId)) {
-      // Send REMOVED_TEXT only if the removal is certain. A caller that runs raftkv 0.3.0 stops as
-      // soon as it receives this text, without verifying the removal.
+      // The caller logs this text, so do not report a removal that may not be true.
       const own = identity.credentialsFor(fromId);
       const isCertain = relate(theirs, own) === 'same' && own.hasLeader;
       return isCertain

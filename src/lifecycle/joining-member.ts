@@ -1,6 +1,5 @@
 import type { Restorer } from '../backup/restore/offers.js';
 import { requireBootstrap } from '../config/server-config.js';
-import { type Backoff, backoffMs } from '../lib/backoff.js';
 import { asError } from '../lib/errors.js';
 import { formatId } from '../lib/ids.js';
 import type { Random } from '../lib/random.js';
@@ -19,8 +18,6 @@ import type { Environment } from './ports.js';
 import { recordSeenCluster, SEEN_CLUSTER_FILE } from './set-aside.js';
 import { decideStatic } from './static-rules.js';
 import {
-  DESCRIBE_TIMEOUT_MS,
-  hasCluster,
   isEstablished,
   type MemberAnswer,
   NO_ANSWER,
@@ -29,9 +26,8 @@ import {
   survey,
   type SurveyAnswer,
 } from './survey.js';
+import { SurveyPacing } from './survey-pacing.js';
 
-/** The delay between two surveys while a process waits. */
-export const SURVEY_BACKOFF: Backoff = { firstMs: 50, maxMs: 500 };
 /**
  * How long a joining process keeps trying to get the cluster's information from its peers before
  * the start fails (see `isLimited` in decision.ts). It does not fail at once, because the peers may
@@ -39,19 +35,6 @@ export const SURVEY_BACKOFF: Backoff = { firstMs: 50, maxMs: 500 };
  */
 const JOIN_TIMEOUT_MS = 2_000;
 const MAX_RECENT_ANSWERS = 64;
-/**
- * The upper limit for the timeout of a survey. On a busy machine, connecting can take this long
- * when many replicas all query each other.
- */
-const MAX_DESCRIBE_TIMEOUT_MS = 8_000;
-/**
- * While a cluster has no leader, the delay between two surveys is at least this many times as long
- * as the last survey. On a busy machine, the surveys of many waiting replicas would otherwise take
- * the CPU time that the voters need to finish an election.
- */
-const ELECTION_PAUSE_FACTOR = 3;
-/** The limit for that delay. A survey can seem very long if the process is suspended during it. */
-const MAX_ELECTION_PAUSE_MS = 8_000;
 
 interface JoiningMemberParts extends Environment {
   readonly peerURLs: readonly string[];
@@ -125,42 +108,28 @@ export class JoiningMember {
     const discovery = network.discovery(signal);
     let known: readonly string[] = [];
     let deadline = Infinity;
-    let timeoutMs = DESCRIBE_TIMEOUT_MS;
-    let previousGaps: readonly string[] = [];
-    for (let retries = 0; ; retries++) {
+    const pacing = new SurveyPacing();
+    for (;;) {
       const askedAt = clock.now();
-      const found = await survey(discovery, this.#id, [...formerPeerUrls, ...known], timeoutMs);
+      const urls = [...formerPeerUrls, ...known];
+      const found = await survey(discovery, this.#id, urls, pacing.timeoutMs);
       signal.throwIfAborted();
       if (await network.hasNewAddress(found)) throw new AddressChangedError();
       // Keep asking each replica for as long as it answers, even if discovery no longer shows it.
       known = found.answers.map(({ url }) => url);
-      // A bootstrap needs an answer from every replica, so a replica that is always slower than the
-      // timeout would prevent it. Double the timeout if the same address fails twice in a row. A
-      // single timeout is more likely a lost message, for which waiting longer does not help.
-      const surveyMs = clock.now() - askedAt;
-      const members = found.answers.filter(hasCluster);
-      if (members.length > 0) {
-        timeoutMs = DESCRIBE_TIMEOUT_MS;
-      } else if (surveyMs >= timeoutMs && found.gaps.some((gap) => previousGaps.includes(gap))) {
-        timeoutMs = Math.min(2 * timeoutMs, MAX_DESCRIBE_TIMEOUT_MS);
-      }
+      pacing.onSurvey(found, clock.now() - askedAt);
       await this.#learn(found);
       const outcome = await this.#act(found);
       if (!('reason' in outcome)) return outcome;
       const { reason, isProposing = false, isLimited } = outcome;
-      // A bootstrap also needs all replicas to agree at the same time, which would rarely happen in
-      // a large cluster if each lost message withdrew an agreement. So this replica withdraws its
+      // A bootstrap needs all replicas to agree at the same time, which would rarely happen in a
+      // large cluster if each lost message withdrew an agreement. So this replica withdraws its
       // agreement only after two incomplete surveys in a row.
-      const isFirstIncomplete = found.gaps.length > 0 && previousGaps.length === 0;
-      if (!isFirstIncomplete) this.#isProposing = isProposing;
-      previousGaps = found.gaps;
+      if (!pacing.isFirstIncomplete) this.#isProposing = isProposing;
       deadline = isLimited ? Math.min(deadline, clock.now() + JOIN_TIMEOUT_MS) : Infinity;
       if (clock.now() >= deadline) throw new MemberError('MEMBER_CANNOT_JOIN', reason);
       await onWait(reason);
-      const isElecting = members.length > 0 && members.every(({ cluster }) => cluster.isLeaderless);
-      const electionPauseMs = Math.min(ELECTION_PAUSE_FACTOR * surveyMs, MAX_ELECTION_PAUSE_MS);
-      const pauseMs = isElecting ? electionPauseMs : 0;
-      await clock.sleep(Math.max(pauseMs, backoffMs(SURVEY_BACKOFF, retries)), signal);
+      await clock.sleep(pacing.pauseMs, signal);
     }
   }
 

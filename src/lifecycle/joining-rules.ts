@@ -3,7 +3,6 @@ import { chooseBeginning } from '../backup/restore/offers.js';
 import { FIRST_COMMAND_VERSION } from '../kv/commands.js';
 import type { MemberRecord } from '../kv/members.js';
 import { formatId } from '../lib/ids.js';
-import { UPGRADE_THROUGH_BRIDGE } from '../lib/version.js';
 import { assumeHealthy, wantedVoters } from '../member/autopilot/wanted-voters.js';
 import { requireUpToDate } from '../member/command-version.js';
 import { isSameCluster } from '../member/identity/cluster-identity.js';
@@ -82,20 +81,7 @@ function join(memberId: bigint, members: readonly MemberAnswer[]): JoiningDecisi
     );
   }
   for (const { cluster } of led) requireUpToDate(cluster.commandVersion);
-  if (led.some(leadsOutdatedCluster)) {
-    return wait(`a member of the cluster runs raftkv 0.2.0; ${UPGRADE_THROUGH_BRIDGE}`);
-  }
   return { kind: 'request', members: led };
-}
-
-/**
- * Whether the answer comes from the leader of a cluster in which a member runs raftkv 0.2.0. Once
- * all members have started, a cluster moves past the first command version unless one of them runs
- * 0.2.0.
- */
-function leadsOutdatedCluster({ id, leaderId, cluster }: MemberAnswer): boolean {
-  const haveAllStarted = cluster.members.every(({ name }) => name !== '');
-  return id === leaderId && haveAllStarted && cluster.commandVersion === FIRST_COMMAND_VERSION;
 }
 
 function whyLeaderless(first: MemberAnswer, members: readonly MemberAnswer[]): string {
@@ -259,7 +245,7 @@ function toInitialMember({ id, peerURLs }: Pick<MemberRecord, 'id' | 'peerURLs'>
     peerURLs,
     clientURLs: [],
     isLearner: false,
-    // This must match the value with which raftkv 0.3.0 creates the same record.
+    // The other initial members may run the previous release, and must create the same record.
     commandVersion: FIRST_COMMAND_VERSION,
     management: { isTemporary: true, isStopping: false },
   };

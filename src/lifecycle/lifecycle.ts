@@ -15,22 +15,31 @@ import {
   isSupersededError,
   type NewIdentity,
 } from './decision.js';
-import { JoiningMember, randomId, SURVEY_BACKOFF } from './joining-member.js';
+import { JoiningMember, randomId } from './joining-member.js';
 import { decideForUnusableData } from './member-rules.js';
 import { MemberMonitor } from './monitor.js';
 import type { LifecyclePorts, Site } from './ports.js';
 import { markFlagAsUsed, repairIfDue, type RepairTrigger } from './repair.js';
 import { setDataAside } from './set-aside.js';
+import { awaitInitialMembers, checkBeforeStart } from './start-checks.js';
 import { survey } from './survey.js';
+import { SURVEY_BACKOFF } from './survey-pacing.js';
 
-/**
- * The states in which a process can be when it has no member. The diagram in
- * docs/design/lifecycle.md shows them. It also shows the states that come after `opening`:
- * `joining`, `starting` and `running`.
- */
-type State =
+/** The states of a process. docs/design/lifecycle.md has their diagram. */
+type State<Served = never> =
   /** Opens the data directory, and repairs the cluster if an operator has asked for it. */
   | { readonly name: 'opening'; readonly repair: RepairTrigger | null }
+  /** Has no data, and looks for a cluster to join, bootstrap or restore. */
+  | { readonly name: 'joining'; readonly site: Site<Served> }
+  /** Loads or creates the data of a member, and opens the ports. */
+  | {
+      readonly name: 'starting';
+      readonly site: Site<Served>;
+      readonly identity: NewIdentity;
+      readonly hasData: boolean;
+    }
+  /** Runs a member. When the member ends, `stateAfter` chooses the next state. */
+  | { readonly name: 'running' }
   /**
    * The member's data are damaged or superseded. The process keeps the data until the cluster no
    * longer needs them.
@@ -137,15 +146,13 @@ export class Lifecycle<Served> {
   }
 
   /** Moves from state to state until a member runs. */
-  async #run(state: State, signal: AbortSignal): Promise<void> {
+  async #run(state: State<Served>, signal: AbortSignal): Promise<void> {
     const { logger, waiting } = this.ports;
     while (state.name !== 'failed') {
+      if (state.name === 'running') return;
       try {
         signal.throwIfAborted();
-        if (state.name === 'opening') return await this.#open(state.repair, signal);
-        state = await (state.name === 'unusable'
-          ? this.#awaitReplacement(state.error, signal)
-          : this.#empty(state.reason, state.isKept));
+        state = await this.#step(state, signal);
       } catch (error) {
         await this.#resources.close().catch((thrown: unknown) => {
           logger.error({ err: asError(thrown) }, 'failed to clean up after a failed start');
@@ -158,14 +165,32 @@ export class Lifecycle<Served> {
     throw state.error;
   }
 
+  /** Does the work of a state, and resolves to the next state. */
+  #step(
+    state: Exclude<State<Served>, { name: 'running' | 'failed' }>,
+    signal: AbortSignal,
+  ): Promise<State<Served>> {
+    switch (state.name) {
+      case 'opening':
+        return this.#open(state.repair, signal);
+      case 'joining':
+        return this.#join(state.site, signal);
+      case 'starting':
+        return this.#start(state.site, state.identity, state.hasData, signal);
+      case 'unusable':
+        return this.#awaitReplacement(state.error, signal);
+      case 'emptying':
+        return this.#empty(state.reason, state.isKept);
+    }
+  }
+
   #stateAfter(error: unknown, member: Failure['member']): State {
     const { policy, settings } = this.ports;
     const isStatic = policy().kind === 'static';
     return stateAfter({ error, member, isStatic, hasWalDir: settings.hasWalDir });
   }
 
-  /** Resolves when a member runs. */
-  async #open(repair: RepairTrigger | null, signal: AbortSignal): Promise<void> {
+  async #open(repair: RepairTrigger | null, signal: AbortSignal): Promise<State<Served>> {
     const { logger, wallClock, random, network, settings } = this.ports;
     const site = await this.ports.open(this.#resources, signal);
     signal.throwIfAborted();
@@ -183,14 +208,13 @@ export class Lifecycle<Served> {
     if (marker?.created) {
       const { memberId, clusterId } = marker;
       const identity = { memberId, clusterId, initialMembers: [], joinedMembers: [] };
-      return this.#start(site, identity, true, signal);
+      return { name: 'starting', site, identity, hasData: true };
     }
     await assertNoData(disk);
-    return this.#start(site, await this.#join(site, signal), false, signal);
+    return { name: 'joining', site };
   }
 
-  /** Looks for a cluster to join, bootstrap or restore. */
-  async #join(site: Site<Served>, signal: AbortSignal): Promise<NewIdentity> {
+  async #join(site: Site<Served>, signal: AbortSignal): Promise<State<Served>> {
     signal.throwIfAborted();
     const { waiting, policy } = this.ports;
     const restorer = site.restorer();
@@ -211,15 +235,18 @@ export class Lifecycle<Served> {
       // from. Such a member usually starts at once, and if the port were opened early, a client
       // could connect to the port before the member serves gRPC.
       if (policy().kind === 'selfManaged' || restorer) await openPeerPort();
-      return await joining.run();
+      return { name: 'starting', site, identity: await joining.run(), hasData: false };
     } finally {
       await waiting.closePeerPort();
     }
   }
 
-  /** Loads or creates the data of a member, and opens the ports. */
-  async #start(site: Site<Served>, identity: NewIdentity, hasData: boolean, signal: AbortSignal) {
-    signal.throwIfAborted();
+  async #start(
+    site: Site<Served>,
+    identity: NewIdentity,
+    hasData: boolean,
+    signal: AbortSignal,
+  ): Promise<State> {
     const { logger, settings } = this.ports;
     const ids = { memberId: formatId(identity.memberId), clusterId: formatId(identity.clusterId) };
     logger.info(ids, 'starting as member of a cluster');
@@ -232,7 +259,7 @@ export class Lifecycle<Served> {
       ...host.ports,
       onPeers: (peers) => monitor.setListed(peers),
       onFailure: (error) => failed.abort(error),
-      beforeBootstrap: () => monitor.awaitInitialMembers(),
+      beforeBootstrap: () => awaitInitialMembers(monitor),
       beforeStart: async (loaded) => {
         if (settings.forceNewCluster) await markFlagAsUsed(site.disk);
         monitor = new MemberMonitor(loaded, {
@@ -244,7 +271,7 @@ export class Lifecycle<Served> {
           signal: stopped.signal,
         });
         await host.attach(loaded, monitor.handshake);
-        await monitor.checkBeforeStart(signal);
+        await checkBeforeStart(monitor, signal);
         signal.throwIfAborted();
         monitor.setListed();
         if (settings.initialCorruptCheck && !loaded.isDamaged) {
@@ -256,7 +283,7 @@ export class Lifecycle<Served> {
     signal.throwIfAborted();
     const stopping = new AbortController();
     const signals = { failed: failed.signal, stopping: stopping.signal };
-    const served = await host.serve(member, monitor, signals);
+    const served = await host.serve(member, monitor.answers, signals);
     this.#resources.add(() => member.selfManagement.handOver());
     this.#resources.add(() => stopping.abort());
     signal.throwIfAborted();
@@ -264,6 +291,7 @@ export class Lifecycle<Served> {
     this.#member = member;
     void monitor.run();
     onAbort(failed.signal, () => this.#onMemberEnded(member, monitor, failed.signal.reason));
+    return { name: 'running' };
   }
 
   #onMemberEnded(member: Member, monitor: MemberMonitor, error: unknown): void {

@@ -130,3 +130,14 @@ export interface MemberSignals {
    */
   readonly stopping: AbortSignal;
 }
+
+/** The environment of the parts that run beside one member. */
+export interface MemberEnvironment extends Environment {
+  /** Where this member can be reached now. */
+  readonly peerURLs: readonly string[];
+  readonly dataPath: string;
+  /** Gives the transport the addresses of all peers. */
+  readonly setPeers: (peers: readonly PeerAddress[]) => void;
+  /** Aborted when the member has stopped. */
+  readonly signal: AbortSignal;
+}

@@ -5,7 +5,7 @@ import { initialClusterText, initialMemberRecords } from '../config/initial-clus
 import { type Bootstrap, requireBootstrap } from '../config/server-config.js';
 import { hasSameUrls } from '../config/urls.js';
 import type { MemberRecord } from '../kv/members.js';
-import { formatId, formatPaddedId } from '../lib/ids.js';
+import { formatId, formatPaddedId, hasStarted, shownName } from '../lib/ids.js';
 import { majoritySize } from '../lib/voters.js';
 import { requireSupported, requireUpToDate } from '../member/command-version.js';
 import { MemberError } from '../member/errors.js';
@@ -110,7 +110,7 @@ function findClusterOfAdded(
   if (isRepaired || addedMembers(state, policy).length === 0) return null;
   const { memberId, clusterId } = requireBootstrap(policy);
   const second = answers.find(({ cluster }) =>
-    cluster.members.some(({ id, name }) => id === memberId && name === ''),
+    cluster.members.some((one) => one.id === memberId && !hasStarted(one)),
   );
   if (second === undefined || !isRunning(answers, clusterId)) return null;
   const ownId = formatPaddedId(state.own.cluster.clusterId);
@@ -187,7 +187,7 @@ function restore(own: Replica, { answers }: Survey, { members, memberId }: Boots
 function findRestored(answers: readonly MemberAnswer[], { memberId, clusterId }: Bootstrap) {
   const clusters = answers.map(({ cluster }) => cluster);
   const isAwaitedBy = ({ members }: ClusterDescription) =>
-    members.some(({ id, name }) => id === memberId && name === '');
+    members.some((one) => one.id === memberId && !hasStarted(one));
   return clusters.find(
     (one) =>
       one.clusterId !== clusterId &&
@@ -214,7 +214,7 @@ function requireNewCluster(answers: readonly MemberAnswer[], initial: Bootstrap)
     const name = `cluster ${formatPaddedId(cluster.clusterId)}`;
     const isSame = cluster.clusterId === clusterId;
     const own = cluster.members.find(({ id }) => id === memberId) ?? withOwnUrls(cluster, initial);
-    if (own?.name === '' && !(isSame && own.id === memberId)) {
+    if (own && !hasStarted(own) && !(isSame && own.id === memberId)) {
       throw new MemberError(
         'MEMBER_CANNOT_JOIN',
         `member ${formatPaddedId(own.id)} was added to ${name}, which is already running; ` +
@@ -290,7 +290,7 @@ function joinExisting({ answers, gaps }: Survey, initial: Bootstrap): JoiningDec
   // URLs. A lagging peer may still list a former member with the same URLs, so prefer a member that
   // has never started (its name is empty). If another peer reports that the chosen member has
   // already started, `requireUnstarted` below throws.
-  const added = matching.find(({ own }) => own.name === '') ?? matching[0];
+  const added = matching.find(({ own }) => !hasStarted(own)) ?? matching[0];
   if (added === undefined) {
     const reason =
       members.map((answer) => describeMismatch(answer, initial)).find(Boolean) ??
@@ -312,7 +312,7 @@ function joinExisting({ answers, gaps }: Survey, initial: Bootstrap): JoiningDec
 /** Describes how a member's cluster differs from `--initial-cluster`, using etcd's wording. */
 function describeMismatch(answer: MemberAnswer, { members: listed }: Bootstrap): string | null {
   const { members } = answer.cluster;
-  const named = members.map((one) => ({ ...one, name: one.name || formatId(one.id) }));
+  const named = members.map((one) => ({ ...one, name: shownName(one) }));
   const mismatch =
     `--initial-cluster does not match the cluster at ${answer.url}, ` +
     `whose members are ${initialClusterText(named)}`;
@@ -333,7 +333,7 @@ function withOwnUrls(cluster: ClusterDescription, { members, memberId }: Bootstr
 }
 
 function requireUnstarted({ id, name }: MemberRecord): void {
-  if (name === '') return;
+  if (!hasStarted({ name })) return;
   throw new MemberError(
     'MEMBER_DATA_LOST',
     `member ${formatId(id)} (${name}) has already been bootstrapped, ` +

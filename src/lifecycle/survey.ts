@@ -1,4 +1,5 @@
 import { asError } from '../lib/errors.js';
+import { hasStarted } from '../lib/ids.js';
 import { Replica } from '../rpc/generated/raftkv.join.js';
 import type { ClusterDescription } from '../rpc/generated/raftkv.raft.js';
 
@@ -135,7 +136,7 @@ export function hasLeader({ leaderId }: Replica): boolean {
  * and has no data to lose.
  */
 export function isEstablished({ members, timeline }: ClusterDescription): boolean {
-  return members.some(({ name }) => name !== '') || (timeline?.id ?? 0n) !== 0n;
+  return members.some(hasStarted) || (timeline?.id ?? 0n) !== 0n;
 }
 
 /** The URL that identifies a process in messages, and that is used to sort processes. */

@@ -1,7 +1,7 @@
 import { type AuthListener, type AuthView, ROOT } from '../kv/auth/auth-store.js';
 import type { CallerPermissions } from '../kv/auth/caller-permissions.js';
 import type { Credentials } from '../kv/auth/permissions.js';
-import { changesAuth } from '../kv/commands.js';
+import { changesAuth } from '../kv/command-table.js';
 import type { Clock } from '../lib/clock.js';
 import type { MemberContext } from './context.js';
 

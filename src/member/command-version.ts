@@ -1,5 +1,4 @@
 import { COMMAND_VERSION, FIRST_COMMAND_VERSION } from '../kv/commands.js';
-import type { MemberRecord } from '../kv/members.js';
 import { MemberError } from './errors.js';
 
 /**
@@ -37,13 +36,4 @@ export function requireSupported(used: number, understood?: number): void {
       'members that have never run. Upgrade to 0.3.0 when the metric raftkv_command_version ' +
       `of this member is ${FIRST_COMMAND_VERSION}. The data of this member are intact`,
   );
-}
-
-/**
- * Whether the member last ran release 0.2.0. This function checks the version that the member has
- * published. The cluster's command version would prove nothing, because every new cluster has
- * FIRST_COMMAND_VERSION until all its members have started.
- */
-export function isOutdated({ commandVersion, incarnation }: MemberRecord): boolean {
-  return commandVersion === FIRST_COMMAND_VERSION && incarnation !== undefined;
 }

@@ -72,7 +72,7 @@ export interface MemberOptions {
    * must use the same value. Earlier revisions count as compacted. The option is used only when the
    * member starts for the first time. Default: 1.
    */
-  readonly firstRevision?: number;
+  readonly firstRevision?: number | undefined;
   readonly raft: RaftOptions;
   /** Maximum size of a write request. */
   readonly maxRequestBytes: number;
@@ -87,7 +87,7 @@ export interface MemberOptions {
    * Maximum size of the key space on disk. If it is exceeded, the cluster rejects puts. Default: no
    * limit.
    */
-  readonly quotaBytes?: number;
+  readonly quotaBytes?: number | undefined;
   /**
    * The maximum amount of memory that keys and leases may use (KvStateMachine.memoryBytes). If they
    * use more, the cluster rejects puts. Default: no limit.
@@ -98,7 +98,7 @@ export interface MemberOptions {
   /** Maximum number of learners that are added manually. Default: DEFAULT_MAX_LEARNERS. */
   readonly maxLearners?: number;
   /** Lets the cluster manage its own membership. By default, all membership changes are manual. */
-  readonly selfManagement?: SelfManagementOptions;
+  readonly selfManagement?: SelfManagementOptions | undefined;
   /**
    * The disk space that is kept free for the log, for elections, and for requests that delete data
    * (disk-space.ts). Default: 0, which disables the check.
@@ -110,7 +110,7 @@ export interface MemberOptions {
    */
   readonly slowApplyMs?: number;
   /** Automatic compaction. Default: none. */
-  readonly autoCompaction?: AutoCompaction;
+  readonly autoCompaction?: AutoCompaction | undefined;
   /**
    * How often the leader compares the key spaces of all members, in ms. A comparison is disabled if
    * its interval is null or absent.

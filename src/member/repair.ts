@@ -1,4 +1,3 @@
-import { FIRST_COMMAND_VERSION } from '../kv/commands.js';
 import { formatId } from '../lib/ids.js';
 import { allMemberIds } from '../raft/messages.js';
 import { hasQuorum, hasVote, type RaftNode } from '../raft/node.js';
@@ -89,7 +88,7 @@ export class Repair {
       unappliedEntries: consensus.log.lastIndex - consensus.lastApplied,
       missing: listNames((id) => !survivors.has(id) && hasVote(configuration, id)),
       survivors: listNames((id) => survivors.has(id)),
-      outdated: listNames((id) => kv().member(id)?.commandVersion === FIRST_COMMAND_VERSION),
+      outdated: [],
       betterEndpoints: [],
       gaps: this.gaps,
       ...this.#judge(survivors, rival),

@@ -1,4 +1,5 @@
 import { formatId } from '../lib/ids.js';
+import { RoutineWarning } from '../lib/logger.js';
 import { compactIfDue } from './compaction.js';
 import { appendEmptyEntry, reachesQuorum, STALLED_AFTER } from './health.js';
 import { completeJointChange, dropRemovedPeers, stepDownIfRemoved } from './membership.js';
@@ -46,10 +47,7 @@ export async function runElection(raft: Raft): Promise<void> {
     if (asleepMs <= raft.options.electionTimeoutMs / 2) {
       raft.guard(() => checkElectionTimeout(raft));
     } else {
-      raft.ports.logger.warn(
-        { ms: Math.round(asleepMs) },
-        'this process was suspended, or the machine is overloaded',
-      );
+      raft.ports.logger.warn({ ms: Math.round(asleepMs) }, RoutineWarning.suspended);
     }
   }
 }

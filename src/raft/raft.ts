@@ -1,5 +1,6 @@
 import { Condition } from '../lib/condition.js';
 import { formatId } from '../lib/ids.js';
+import { RoutineWarning } from '../lib/logger.js';
 import {
   commitsAlone,
   committedAlone,
@@ -492,7 +493,7 @@ export class Raft {
     );
     this.ports.logger.warn(
       { fromIndex: index, lastIndex: this.log.lastIndex },
-      'deleting log entries that conflict with the log of the leader',
+      RoutineWarning.logConflict,
     );
     this.log.truncateFrom(index);
     this.disk.onTruncated(index);

@@ -65,10 +65,25 @@ export const EtcdError = {
   authFailed: 'etcdserver: authentication failed, invalid user ID or password',
   noSpace: 'etcdserver: mvcc: database space exceeded',
   noRootRole: 'etcdserver: root user does not have root role',
+  noRootUser: 'etcdserver: root user does not exist',
+  notCapable: 'etcdserver: not capable',
 } as const;
 
 /**
- * The error text for a write that was not executed because `raftkv snapshot restore` is in
- * progress.
+ * The texts of raftkv by which one process tells another how to react. gRPC has too few status
+ * codes for this. The receiver may run an earlier release, so these texts must never change.
  */
-export const RESTORING = 'raftkv: a backup is being restored, try again later';
+export const ProtocolText = {
+  /** A write was not executed, because `raftkv snapshot restore` is in progress. */
+  restoring: 'raftkv: a backup is being restored, try again later',
+  /** A step of a restore was refused. A colon and the reason may follow. */
+  restoreFailed: 'raftkv: the restore has failed',
+  /** The answer of `/readyz` from a process that is not a member yet. The reason follows. */
+  waiting: 'waiting to join a cluster: ',
+  /** The answer to DescribeCluster from a process without data. */
+  noClusterYet: 'this member does not know its cluster yet',
+  /** A member refuses a peer, which then checks whether a repair has replaced its cluster. */
+  replaced: 'the cluster was repaired without the member that calls',
+  /** A member refuses a peer, which then checks whether it is still a member. */
+  forgotten: 'the leader has lost the entry that added the member that calls',
+} as const;

@@ -6,6 +6,7 @@ import {
 } from '../config/initial-cluster.js';
 import type { ServerConfig } from '../config/server-config.js';
 import { hasSameUrls, toUrls } from '../config/urls.js';
+import { hasStarted } from '../lib/ids.js';
 import type { Logger } from '../lib/logger.js';
 import type { Member } from '../member/member.js';
 
@@ -19,7 +20,7 @@ export function logIgnoredOptions(config: ServerConfig, member: Member, logger: 
   const own = members.find(({ id }) => id === member.memberId);
   // A member that has just joined has no member list yet.
   if (own === undefined) return;
-  if (own.name !== '' && own.name !== name) {
+  if (hasStarted(own) && own.name !== name) {
     logger.info({ dataDir, formerName: own.name, name }, 'changing the name of the member');
   }
   const ignored: object[] = [];

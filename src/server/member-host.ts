@@ -182,29 +182,33 @@ function clientBudget(config: ServerConfig, member: Member, logger: Logger): Mem
   });
 }
 
-function memberOptions(config: ServerConfig, identity: NewIdentity): MemberOptions {
+/** `Required` ensures that a new option of the member cannot silently keep its default. */
+function memberOptions(config: ServerConfig, identity: NewIdentity): Required<MemberOptions> {
   const { keyBytes, bufferScale } = heapLimits();
   const scaled = (bytes: number) => Math.floor(bufferScale * bytes);
   return {
     ...identity,
+    firstRevision: identity.firstRevision,
     name: config.name,
     zone: config.zone,
     clientURLs: toUrls(config.advertiseClientUrls),
-    ...(config.selfManagement && { selfManagement: config.selfManagement }),
+    selfManagement: config.selfManagement ?? undefined,
     strictReconfigCheck: config.strictReconfigCheck,
     maxLearners: config.maxLearners,
     maxRequestBytes: config.maxRequestBytes,
     maxLeasesPerUser: config.maxLeasesPerUser,
     tokenTtlMs: config.authTokenTtlSeconds * 1000,
     slowApplyMs: config.warningApplyDurationMs,
-    ...(config.quotaBytes === null ? {} : { quotaBytes: config.quotaBytes }),
-    ...(config.autoCompaction && { autoCompaction: config.autoCompaction }),
+    quotaBytes: config.quotaBytes ?? undefined,
+    autoCompaction: config.autoCompaction ?? undefined,
     comparison: config.comparison,
     reserveBytes: MIN_FREE_BYTES,
     maxMemoryBytes: keyBytes,
     tuning: { cacheBytes: scaled(CACHE_BYTES), maxUnflushedBytes: scaled(MAX_UNFLUSHED_BYTES) },
     raft: {
-      ...defaultRaftOptions,
+      maxAppendBytes: defaultRaftOptions.maxAppendBytes,
+      maxInflightAppends: defaultRaftOptions.maxInflightAppends,
+      maxApplyBatch: defaultRaftOptions.maxApplyBatch,
       maxLogBytes: scaled(defaultRaftOptions.maxLogBytes),
       maxUncommittedBytes: scaled(defaultRaftOptions.maxUncommittedBytes),
       heartbeatIntervalMs: config.heartbeatIntervalMs,

@@ -8,7 +8,7 @@ import { openBackupStore } from '../backup/stores/location.js';
 import { ConfigError } from '../config/errors.js';
 import { SystemClock } from '../lib/clock.js';
 import { asError } from '../lib/errors.js';
-import type { Logger } from '../lib/logger.js';
+import { type Logger, RoutineWarning } from '../lib/logger.js';
 import { onAbort } from '../lib/on-abort.js';
 import type { MemberSignals } from '../lifecycle/ports.js';
 import { expireRestoreAlarm } from '../member/maintenance/restore-alarm.js';
@@ -158,7 +158,7 @@ async function untilServing(member: Member, ready: Promise<void>, logger: Logger
   const lateAt = performance.now() + MAX_READY_WAIT_MS;
   const isLeaderless = () => member.status().leaderId === null && member.members().length > 0;
   await until(member, () => isReady || (performance.now() >= lateAt && isLeaderless()));
-  if (!isReady) logger.warn({}, 'no leader, serving only status and serializable reads');
+  if (!isReady) logger.warn({}, RoutineWarning.noLeader);
 }
 
 /** Resolves once `isReached` returns true. Never resolves if the member stops first. */

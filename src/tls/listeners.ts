@@ -5,7 +5,7 @@ import { FairQueue } from '../admission/fair-queue.js';
 import type { TurnScheduler } from '../admission/turn-scheduler.js';
 import { asError } from '../lib/errors.js';
 import { groupBy } from '../lib/group-by.js';
-import { LimitedLog, type Logger } from '../lib/logger.js';
+import { LimitedLog, type Logger, RoutineWarning } from '../lib/logger.js';
 import { setServerContext } from '../lib/private-fields.js';
 import { isDisconnected, listen, type Listener } from '../net/listener.js';
 import { peek } from '../net/peek.js';
@@ -199,7 +199,7 @@ export class TlsAcceptor {
     this.#limited.warn(
       `${remoteAddress} ${reason}`,
       { remoteAddress, reason },
-      'rejected connection',
+      RoutineWarning.connectionRejected,
     );
   }
 }

@@ -1,6 +1,5 @@
 import type { Socket } from 'node:net';
 import type { Logger } from '../lib/logger.js';
-import { UPGRADE_THROUGH_BRIDGE } from '../lib/version.js';
 import { read, send, withinTime } from '../net/handshake.js';
 import {
   CLOSED_AT_ONCE,
@@ -25,8 +24,6 @@ import { deriveKey, KEY_ID_BYTES, type SecretKey } from './secret-key.js';
  * The first bytes of the greeting. They differ from `PRI * HTTP/2.0`, the first bytes of HTTP/2.
  */
 const HELLO = Buffer.from('RAFTKV/2');
-/** The greeting of a caller that runs release 0.2.0 with a secret. */
-const OUTDATED_HELLO = Buffer.from('RAFTKV/1');
 const OTHER_SECRET = Buffer.from('MISMATCH');
 const NO_SECRET = Buffer.from('NOSECRET');
 const NOT_SUPPORTED = Buffer.from(
@@ -118,19 +115,13 @@ export class PeerSecret {
   }
 }
 
-/**
- * Sends the greeting and reads the answer. A peer that runs release 0.2.0 closes the connection
- * when it receives this greeting, and writes a misleading reason to its own log. So if the
- * connection closes, this function throws an error that names that release as a possible cause and
- * explains how to upgrade the peer.
- */
+/** Sends the greeting and reads the answer. */
 async function greet(socket: Socket, greeting: Buffer): Promise<Buffer> {
   try {
     await send(socket, greeting);
     return await read(socket, START_BYTES);
   } catch {
-    const advice = `If it runs raftkv 0.2.0, ${UPGRADE_THROUGH_BRIDGE}`;
-    throw new Error(socket.errored?.message ?? `${CLOSED_AT_ONCE}. ${advice}`);
+    throw new Error(socket.errored?.message ?? CLOSED_AT_ONCE);
   }
 }
 
@@ -144,9 +135,6 @@ export function acceptCaller(socket: Socket, secret: PeerSecret | null): Promise
   return withinTime(socket, async () => {
     const start = await read(socket, START_BYTES);
     if (start.equals(HELLO)) return answerGreeting(socket, secret);
-    if (start.equals(OUTDATED_HELLO)) {
-      throw new Error(`it runs raftkv 0.2.0; ${UPGRADE_THROUGH_BRIDGE}`);
-    }
     const protocol = detectProtocol(start);
     if (protocol === 'TLS' || protocol === 'HTTP/1.1') {
       // Send an HTTP error response. Whether the caller uses TLS or HTTP/1.1, the response tells it

@@ -1,7 +1,7 @@
 import type { Socket } from 'node:net';
 import { isDeepStrictEqual } from 'node:util';
 import { asError } from '../lib/errors.js';
-import { LimitedLog, type Logger } from '../lib/logger.js';
+import { LimitedLog, type Logger, RoutineWarning } from '../lib/logger.js';
 import { remoteIp } from '../net/peer-address.js';
 
 /**
@@ -84,7 +84,7 @@ export class OpenConnections<T> {
       const reason = check(value);
       if (reason === null) continue;
       const remoteAddress = remoteIp(socket);
-      this.#log.warn(reason, { remoteAddress, reason }, 'closed a connection');
+      this.#log.warn(reason, { remoteAddress, reason }, RoutineWarning.connectionClosed);
       socket.destroy();
     }
     this.#timer?.refresh();

@@ -6,7 +6,7 @@ import { type AdmitArgs, JoinService, Replica } from '../rpc/generated/raftkv.jo
 import { type ClusterDescription, RaftService } from '../rpc/generated/raftkv.raft.js';
 import type { Input } from '../rpc/message.js';
 import type { Method } from '../rpc/service.js';
-import { Status } from '../rpc/status.js';
+import { ProtocolText, Status } from '../rpc/status.js';
 import { dial, type PeerSecurity } from './dial.js';
 
 /*
@@ -19,11 +19,6 @@ import { dial, type PeerSecurity } from './dial.js';
  * uses the default timeouts.
  */
 export const ADMIT_TIMEOUT_MS = 10_000;
-/**
- * The error message that a process returns for DescribeCluster while it has no data. All releases
- * use the same text.
- */
-export const NO_CLUSTER_YET = 'this member does not know its cluster yet';
 
 /** The server side of the Join service, which a replica implements. */
 export interface JoinHandler {
@@ -56,7 +51,7 @@ export function askReplica(call: PeerCall): Promise<Replica> {
  */
 export function askStaticMember(call: PeerCall): Promise<Replica> {
   return describeMember(call).catch((thrown: unknown) => {
-    if (asError(thrown).message !== NO_CLUSTER_YET) throw thrown;
+    if (asError(thrown).message !== ProtocolText.noClusterYet) throw thrown;
     return describeReplica(call).catch(() => Promise.reject(asError(thrown)));
   });
 }

@@ -5,7 +5,7 @@ import { Condition } from '../lib/condition.js';
 import { asError } from '../lib/errors.js';
 import { formatId } from '../lib/ids.js';
 import { MAX_MESSAGE_BYTES } from '../lib/limits.js';
-import { LimitedLog, type Logger } from '../lib/logger.js';
+import { LimitedLog, type Logger, RoutineWarning } from '../lib/logger.js';
 import { VERSION } from '../lib/version.js';
 import { within } from '../net/within.js';
 import type { MemberId } from '../raft/messages.js';
@@ -209,7 +209,7 @@ export class Peer {
     this.meter.isActive = false;
     this.meter.disconnections++;
     const level = this.#mayBeAbsent ? 'info' : 'warn';
-    this.#logger[level]({ reason }, 'peer is unreachable');
+    this.#logger[level]({ reason }, RoutineWarning.peerUnreachable);
   }
 
   onMalformed(reason: string): void {
@@ -325,9 +325,9 @@ export class Peer {
     else this.#closedUrls.delete(url);
     const { message: reason } = error;
     if (unexpected === 0) {
-      this.#logger.debug({ url, reason }, 'failed to connect to peer');
+      this.#logger.debug({ url, reason }, RoutineWarning.dialFailed);
     } else if (error instanceof RejectedError || unexpected === QUIET_FAILURES + 1) {
-      this.#limitedLog.warn(reason, { url, reason }, 'failed to connect to peer');
+      this.#limitedLog.warn(reason, { url, reason }, RoutineWarning.dialFailed);
     }
   }
 }

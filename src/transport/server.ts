@@ -16,12 +16,12 @@ import {
   RaftService,
 } from '../rpc/generated/raftkv.raft.js';
 import type { CallContext, CallStatus, StreamHandler, UnaryHandler } from '../rpc/handlers.js';
-import { Status } from '../rpc/status.js';
+import { ProtocolText, Status } from '../rpc/status.js';
 import { openListeners, TlsAcceptor } from '../tls/listeners.js';
 import { readPeerCertificate } from '../tls/peer-certificate.js';
 import { acceptCaller } from '../tls/peer-secret.js';
 import type { ServerTls } from '../tls/port-tls.js';
-import { type JoinHandler, NO_CLUSTER_YET } from './join.js';
+import type { JoinHandler } from './join.js';
 import type { RequestHandler } from './messages.js';
 import type { PeerOptions } from './peer.js';
 import { PeerStream } from './stream.js';
@@ -256,7 +256,7 @@ function describeService({ describeCluster, join, tls }: PeerPortOptions, onReje
   add(RaftService.DescribeCluster.path, (_request, _call, reply) => {
     const cluster = describeCluster?.();
     if (cluster) reply(null, ClusterDescription.encode(cluster));
-    else reply({ code: Status.UNAVAILABLE, message: NO_CLUSTER_YET });
+    else reply({ code: Status.UNAVAILABLE, message: ProtocolText.noClusterYet });
   });
   if (!join) return methods;
   add(JoinService.DescribeReplica.path, (_request, _call, reply) =>

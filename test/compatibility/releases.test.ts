@@ -9,6 +9,7 @@ import { restoreBackup } from '../../src/backup/restore/manual.js';
 import { VERSION } from '../../src/lib/version.js';
 import { METHODS } from '../../src/rpc/generated/methods.js';
 import { PeerMessage } from '../../src/rpc/generated/raftkv.raft.js';
+import { ProtocolText } from '../../src/rpc/status.js';
 import { writeJsonFile } from '../../src/storage/checksums.js';
 import { LOCK_NAME } from '../../src/storage/leveldb/directory-lock.js';
 import { LevelDisk } from '../../src/storage/leveldb/level-disk.js';
@@ -123,6 +124,21 @@ async function followerAfter(t: TestContext, messages: readonly Recorded[], clus
 
 test('the current version has fixtures: `node test/tool.js compatibility` writes them', () => {
   assert.ok(readdirSync(RELEASES).includes(VERSION));
+});
+
+test('the texts by which processes tell each other how to react are the same as in 0.4.0', () => {
+  const { restoring, restoreFailed, waiting, noClusterYet, replaced, forgotten } = ProtocolText;
+  assert.deepEqual(
+    [restoring, restoreFailed, waiting, noClusterYet, replaced, forgotten],
+    [
+      'raftkv: a backup is being restored, try again later',
+      'raftkv: the restore has failed',
+      'waiting to join a cluster: ',
+      'this member does not know its cluster yet',
+      'the cluster was repaired without the member that calls',
+      'the leader has lost the entry that added the member that calls',
+    ],
+  );
 });
 
 for (const release of readdirSync(RELEASES)) {

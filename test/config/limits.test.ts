@@ -66,7 +66,7 @@ test('the largest write fits into one message between members, even in a batch w
     logSummary: undefined,
   };
   assert.ok(encodeArgs('appendEntries', args, 1).length <= MAX_MESSAGE_BYTES);
-  const forwarded = { term: 1, originId: 1n, usesReserve: true, proposals: [before, payload] };
+  const forwarded = { term: 1, originId: 1n, proposals: [before, payload] };
   assert.ok(encodeArgs('forwardProposals', forwarded, 1).length <= MAX_MESSAGE_BYTES);
 });
 

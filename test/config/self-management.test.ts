@@ -94,5 +94,5 @@ test('the former name of allow-bootstrap is an error that names the new one', as
     );
   }
   const cluster = { discover: 'localhost:1', allowFounding: false };
-  assert.throws(() => nodeConfig({ cluster }), /was renamed: use cluster\.allowBootstrap/);
+  assert.throws(() => nodeConfig({ cluster }), /cluster\.allowFounding is not an option/);
 });

@@ -11,8 +11,8 @@ import { Release } from './release.js';
 import { assertReplaced } from './support.js';
 import { writeUmbrella } from './umbrella.js';
 
-const RELEASE_0_2_0 = '3310c23e31e2274314e75083b648e5fa07262a43';
 const RELEASE_0_3_0 = '2344e53113bbb0b304ca72cc62d53f3fb2cdc430';
+const RELEASE_0_4_0 = '6b80f53347fba8a15024d6b7a70acd5462a84aaa';
 /** It passes the check of the configuration, but no pod has this address. */
 const CANNOT_LISTEN = '--set options.listen-peer-urls=http://192.0.2.7:2380';
 /** Longer than the updater waits before it replaces a pod that is down. */
@@ -217,7 +217,7 @@ describe('twice within another chart', () => {
 });
 
 const skip =
-  !succeeds(`git cat-file -e ${RELEASE_0_2_0}`) && 'this clone lacks the earlier releases';
+  !succeeds(`git cat-file -e ${RELEASE_0_3_0}`) && 'this clone lacks the earlier releases';
 
 describe('from the charts of earlier releases', { skip }, () => {
   /** The pods run the present program. */
@@ -227,9 +227,9 @@ describe('from the charts of earlier releases', { skip }, () => {
     await release.run(`helm install raftkv ${archive} --create-namespace --set ${values}`);
   }
 
-  test('0.3.0 keeps its members', async () => {
+  test('0.4.0 keeps its members', async () => {
     const release = new Release('previous');
-    await install(release, RELEASE_0_3_0, 'image.tag=previous');
+    await install(release, RELEASE_0_4_0, 'image.tag=previous');
     const earlier = await release.settled();
     const { pods } = release;
     await upgrade(release);
@@ -237,9 +237,9 @@ describe('from the charts of earlier releases', { skip }, () => {
     assert.deepEqual(stopped(pods), pods);
   });
 
-  test('0.2.0 is refused', async () => {
+  test('0.3.0 is refused', async () => {
     const release = new Release('earlier');
-    await install(release, RELEASE_0_2_0, 'replicas=0');
-    await assert.rejects(upgrade(release), /upgrade to the chart and the image of 0.3.0 first/);
+    await install(release, RELEASE_0_3_0, 'replicas=0');
+    await assert.rejects(upgrade(release), /chart raftkv-0\.3\.0; .* to 0\.4\.0 first/);
   });
 });

@@ -192,7 +192,6 @@ export function likelyRequest(
     forwardProposals: () => ({
       ...sender,
       proposals: Array.from({ length: random.below(5) }, () => likelyPayload(random)),
-      usesReserve: false,
     }),
     forwardRequest() {
       if (random.chance(0.5)) {

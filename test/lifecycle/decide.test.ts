@@ -57,19 +57,6 @@ test('one member of 0.2.0 without the data of the cluster does not make it outda
   assert.equal(decideBeside(STATIC, answers).kind, 'bootstrap');
 });
 
-test('a replica does not join a cluster that has a member of 0.2.0', () => {
-  const leaderWith = (name: string): SurveyAnswer => {
-    const members = [
-      { ...recordOf('b'), name },
-      { ...recordOf('c'), name: 'c' },
-    ];
-    return { ...member('c', { members, timeline: { id: 9n } }), leaderId: 3n };
-  };
-  assert.match(reasonOf(SELF_MANAGED, [leaderWith('b')]), /upgrade all members to 0\.3\.0 first/);
-  // A new cluster has the same command version until all its members have started.
-  assert.equal(decideBeside(SELF_MANAGED, [leaderWith('')]).kind, 'request');
-});
-
 test('a static member waits for unresponsive members only if one of them has had a backup', () => {
   assert.equal(decideBeside(STATIC, []).kind, 'bootstrap');
   assert.match(reasonOf(STATIC, [empty('b')], { hasSeenOffer: true }), /^no answer from c;/);

@@ -73,8 +73,7 @@ function chunk(leaderId: bigint, term: number, data: Buffer = NO_OP) {
 }
 
 function forward(...proposals: Buffer[]): Send {
-  return (peer, term) =>
-    peer.ask('forwardProposals', { term, originId: peer.id, proposals, usesReserve: false });
+  return (peer, term) => peer.ask('forwardProposals', { term, originId: peer.id, proposals });
 }
 
 function forwardChange(fields: Partial<MemberChangeRequest>): Send {

@@ -33,15 +33,6 @@ test('a new replica replaces a killed leader, and is ready only once it is a vot
   assert.equal(deployment.counts.get('log: removed a learner'), 3);
 });
 
-test('no vote moves while a member last ran 0.2.0, which cannot read a joint change', async () => {
-  const deployment = await Deployment.start(TEMPORARY, 4, 1, { isUpgraded: true });
-  const { sim } = deployment;
-  const [leader, dead] = deployment.voters as [Host, Host];
-  deployment.kill(dead);
-  await sim.pass(10 * electionTimeoutMs);
-  assert.deepEqual(changesOf(leader), ['add : it has asked to join']);
-});
-
 test('admits a replica once, also at the address of a member', async () => {
   const deployment = await Deployment.start(PERSISTENT);
   const { sim } = deployment;

@@ -101,7 +101,6 @@ export const agreeingPeers = peers({
     hintTerm: 0,
     needsSnapshot: false,
     isWatched: false,
-    hasFollowerCommit: false,
     hasDiverged: false,
     commitIndex: 0,
   }),

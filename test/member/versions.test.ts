@@ -180,11 +180,14 @@ test('the backup of a stopped member applies no entry of an earlier command vers
   );
 });
 
-test('refuses a peer of 0.2.0, and advises an upgrade to 0.3.0', () => {
+test('refuses a peer that is older than the previous release, and names the release to install', () => {
   const introduction = testHandshake(2n).introduce(1n, false);
   assert.equal(testHandshake(1n).checkAnswer(introduction), null);
-  const refusal = testHandshake(1n).checkAnswer({ ...introduction, skipsVersion1: false });
-  assert.match(refusal?.message ?? '', /runs raftkv 0\.2\.0; upgrade all members to 0\.3\.0 first/);
+  const refusalOf = (version: string) =>
+    testHandshake(1n).checkAnswer({ ...introduction, version })?.message;
+  assert.equal(refusalOf('0.4.0'), undefined);
+  assert.match(refusalOf('0.3.0')!, /runs raftkv 0\.3\.0, .* until all members run 0\.4\.0/);
+  assert.match(refusalOf('0.2.0')!, /runs raftkv 0\.2\.0, /);
 });
 
 test('the cluster version is the lowest version of its members', () => {

@@ -3,6 +3,10 @@ import { makeEntry } from '../../src/raft/entry-codec.js';
 import { ClusterDescription } from '../../src/rpc/generated/raftkv.raft.js';
 import type { RpcName, Rpcs } from '../../src/transport/messages.js';
 
+/** Members no longer set these fields, but a decoded message has them. */
+const UNUSED_IN_REPLY = { hasFollowerCommit: false };
+const UNUSED_IN_PROPOSALS = { usesReserve: false };
+
 /** Terms, indexes, counters: up to 2^53 - 1. */
 const uint53 = fc.maxSafeNat();
 
@@ -82,7 +86,7 @@ export function sampleArgs(from: bigint): { [N in RpcName]: Rpcs[N]['args'] } {
       term: 7,
       originId: from,
       proposals: [Buffer.from('x'), Buffer.alloc(0)],
-      usesReserve: false,
+      ...UNUSED_IN_PROPOSALS,
     },
     readIndex: { term: 7, originId: from },
     forwardRequest: {
@@ -109,8 +113,8 @@ export const sampleReplies: { [N in RpcName]: Rpcs[N]['reply'] } = {
     hintTerm: 3,
     needsSnapshot: true,
     isWatched: true,
-    hasFollowerCommit: true,
     hasDiverged: false,
+    ...UNUSED_IN_REPLY,
     commitIndex: 0,
   },
   installSnapshot: { term: 7, nextOffset: 2 ** 52, installed: true },

@@ -27,8 +27,6 @@ const one = await secretOf(['one']);
 const two = await secretOf(['two']);
 const [{ id: ID_OF_ONE }] = await one.keys();
 const GREETING = Buffer.concat([Buffer.from('RAFTKV/2'), ID_OF_ONE, ID_OF_ONE]);
-/** The first message of release 0.2.0. */
-const OUTDATED_HELLO = Buffer.concat([Buffer.from('RAFTKV/1'), Buffer.alloc(56)]);
 
 const stranger = authority.issue('stranger');
 const STRANGER = { cert: readFileSync(stranger.cert), key: readFileSync(stranger.key) };
@@ -300,7 +298,7 @@ test('connections that break at any point of the handshake do no harm', async (t
   const { sent, port } = await relay(t, url);
   await describeCluster({ url: `http://127.0.0.1:${port}`, secret: one, timeoutMs: 60_000 });
   const open = await listen(t, null);
-  const inputs = [Buffer.concat(sent), PREFACE, OUTDATED_HELLO];
+  const inputs = [Buffer.concat(sent), PREFACE, Buffer.alloc(64)];
   for (let round = 0; round < 400; round++) {
     const target = round % 2 === 0 ? url : open.url;
     const socket = connect(Number(new URL(target).port), '127.0.0.1').on('error', () => undefined);
@@ -322,21 +320,13 @@ test('a connection that is forwarded to another member is refused', async (t) =>
   assert.deepEqual(handler.asked, []);
 });
 
-test('a caller of 0.2.0 gets no answer, and the log advises an upgrade to 0.3.0', async (t) => {
-  const { url, reasons } = await listen(t, one);
-  const socket = socketTo(t, url);
-  socket.write(OUTDATED_HELLO);
-  await assert.rejects(read(socket, 1), /closed/);
-  assert.match(reasons().join(), /^it runs raftkv 0\.2\.0; upgrade all members to 0\.3\.0 first/);
-});
-
-test('a listener that closes the connection, as 0.2.0 does, is offered no proof', async (t) => {
+test('a listener that closes the connection is offered no proof', async (t) => {
   const received: Buffer[] = [];
   const url = await serve(t, async (socket) => {
     received.push(await read(socket, GREETING.length));
     socket.destroy();
   });
-  await assert.rejects(connected(t, url, one), /If it runs raftkv 0\.2\.0, upgrade .* to 0\.3\.0/);
+  await assert.rejects(connected(t, url, one), /closed the connection/);
   assert.deepEqual(received, [GREETING]);
 });
 

@@ -260,7 +260,6 @@ test('does not decode a message with millions of items', async (t) => {
   const withItems = (length: number) => ({
     term: 7,
     originId: ME,
-    usesReserve: false,
     proposals: new Array<Buffer>(length).fill(Buffer.alloc(0)),
   });
   assert.ok(await me.transport.forwardProposals(PEER, withItems(100_000)));
@@ -273,7 +272,6 @@ test('a request that has failed does not count for the limit of open requests an
   const args = {
     term: 7,
     originId: ME,
-    usesReserve: false,
     proposals: [Buffer.alloc(MAX_OPEN_BYTES / 8)],
   };
   for (let sent = 1; sent <= 9; sent++) {

@@ -98,8 +98,7 @@ async function askReadiness(address) {
  */
 async function canBeSpared({ name, podIP }) {
   const { status, text } = await probe(podIP, '/can-stop');
-  // Members of 0.3.0 do not have this probe.
-  if (status === 200 || status === 404) return true;
+  if (status === 200) return true;
   log(`waiting: ${name} cannot be spared: ${text}`);
   return false;
 }

@@ -1,8 +1,9 @@
 {{/* Rejects values with which the cluster would not start, or would lose its majority. */}}
 {{- define "raftkv.checkValues" -}}
 {{- $running := lookup "apps/v1" "StatefulSet" (include "raftkv.namespace" .) (include "raftkv.fullname" .) }}
-{{- if eq (dig "metadata" "labels" "helm.sh/chart" "" $running) "raftkv-0.2.0" }}
-  {{- fail "this release has the chart of 0.2.0; upgrade to the chart and the image of 0.3.0 first" }}
+{{- $chart := dig "metadata" "labels" "helm.sh/chart" "" $running }}
+{{- if regexMatch "^raftkv-0\\.[0-3]\\." $chart }}
+  {{- fail (printf "this release has the chart %s; upgrade one release at a time, to 0.4.0 first" $chart) }}
 {{- end }}
 {{- $names := dict "replicaCount" "replicas" }}
 {{- $names = merge $names (dict "persistence" "storage" "extraEnvVars" "extraEnv") }}

@@ -2,7 +2,7 @@
  * Implements `--initial-root-password-file`. This module creates the user root and enables
  * authentication, using the same three commands as an administrator would. Every release knows
  * these commands, so the setup need not find out which releases the other members run. It works
- * even if one of them runs release 0.2.0 or has not started yet.
+ * even if one of them has not started yet.
  *
  * The auth revision shows which command is next, so any member can continue the sequence after a
  * crash, and several members can run it concurrently (docs/design/backups.md).

@@ -3,7 +3,7 @@ import { errors, jwtVerify, SignJWT } from 'jose';
 import { LRUCache } from 'lru-cache';
 import type { Credentials } from '../../kv/auth/permissions.js';
 import { authNotEnabled, KvError, oldAuthRevision } from '../../kv/errors.js';
-import { LimitedLog, type Logger } from '../../lib/logger.js';
+import { LimitedLog, type Logger, RoutineWarning } from '../../lib/logger.js';
 import { MAX_HASHED_LENGTH } from '../../lib/seeded-map.js';
 import type { MemberApi } from '../../member/api.js';
 import { LoginQueue, type WaitingCall } from './login-queue.js';
@@ -150,7 +150,7 @@ export class JwtTokens implements TokenScheme {
   }
 
   #reject(reason: string): null {
-    this.#limited.warn(reason, { reason }, 'rejected a token');
+    this.#limited.warn(reason, { reason }, RoutineWarning.tokenRejected);
     return null;
   }
 }

@@ -2,7 +2,7 @@ import { createHmac, randomBytes } from 'node:crypto';
 import { LRUCache } from 'lru-cache';
 import { authFailed, authNotEnabled, KvError } from '../../kv/errors.js';
 import { MAX_PASSWORD_BYTES } from '../../lib/limits.js';
-import { type Logger, shortText } from '../../lib/logger.js';
+import { type Logger, RoutineWarning, shortText } from '../../lib/logger.js';
 import type { MemberApi } from '../../member/api.js';
 import type { CallStatus } from '../../rpc/handlers.js';
 import { Status } from '../../rpc/status.js';
@@ -129,7 +129,7 @@ export class Passwords {
       this.counts.failed++;
       this.#queue.onFailed(call);
       // This warning needs no rate limit, because bcrypt already limits how often it can occur.
-      this.logger.warn({ user: shortText(name), peerAddress }, 'authentication failed');
+      this.logger.warn({ user: shortText(name), peerAddress }, RoutineWarning.authFailed);
       throw user?.hasPassword === false ? noPassword() : authFailed();
     });
   }

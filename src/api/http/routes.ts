@@ -2,6 +2,7 @@ import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http
 import type { Logger } from '../../lib/logger.js';
 import { ETCD_CLUSTER_VERSION, ETCD_VERSION } from '../../lib/version.js';
 import type { MemberApi } from '../../member/api.js';
+import { ProtocolText } from '../../rpc/status.js';
 import type { Gateway } from '../gateway/gateway.js';
 import { admit, DEFAULT_ACCESS, type HttpAccess } from './access.js';
 import type { ConsolePages } from './console.js';
@@ -81,7 +82,7 @@ export function servedElsewhere(version: string): RequestListener {
 export function waitingRoutes(options: ListenerOptions, reason: () => string): RequestListener {
   return createListener(options, async (path, _request, response) => {
     if (/^\/livez(\/|$)/.test(path)) sendText(response, 200, 'ok\n');
-    else sendText(response, 503, `waiting to join a cluster: ${reason()}\n`);
+    else sendText(response, 503, `${ProtocolText.waiting}${reason()}\n`);
   });
 }
 

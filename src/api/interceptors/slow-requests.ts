@@ -1,6 +1,6 @@
 import { performance, type PerformanceEntry, PerformanceObserver } from 'node:perf_hooks';
 import type { Clock } from '../../lib/clock.js';
-import { LimitedLog, type Logger } from '../../lib/logger.js';
+import { LimitedLog, type Logger, RoutineWarning } from '../../lib/logger.js';
 import type { MemberApi } from '../../member/api.js';
 import type { CallContext, CallStatus } from '../../rpc/handlers.js';
 import type { Method } from '../../rpc/service.js';
@@ -78,7 +78,7 @@ export class SlowRequests {
     });
     // Defer the log line so that `gcMs` is complete. Node.js reports a garbage collection only at
     // the end of the event loop turn.
-    this.parts.clock.defer(() => this.#log.warn(method.path, details, 'request took too long'));
+    this.parts.clock.defer(() => this.#log.warn(method.path, details, RoutineWarning.slowRequest));
   }
 }
 

@@ -36,14 +36,7 @@ export function clusterStatusService(member: MemberApi, logger: Logger): Service
         const wantedVoters = isSelfManaged ? member.voterCount : 0;
         const respondingMemberId = member.memberId;
         const verdict = judge(members, wantedVoters);
-        const { remedy } = verdict.summary;
-        return MembersResponse.encode({
-          respondingMemberId,
-          members,
-          remedy,
-          wantedVoters,
-          verdict,
-        });
+        return MembersResponse.encode({ respondingMemberId, members, wantedVoters, verdict });
       }),
       unary(ClusterStatusService.MissingVoters, logger, async () => {
         const hasLeader = member.status().leaderId !== null;

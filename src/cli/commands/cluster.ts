@@ -7,7 +7,7 @@ import { initialClusterText } from '../../config/initial-cluster.js';
 import { urls, voterCount } from '../../config/option.js';
 import { toUrls } from '../../config/urls.js';
 import { asError } from '../../lib/errors.js';
-import { formatId } from '../../lib/ids.js';
+import { formatId, hasStarted } from '../../lib/ids.js';
 import { counted } from '../../member/status/checks.js';
 import { notStoring } from '../../member/status/verdict.js';
 import {
@@ -110,7 +110,7 @@ const memberCommands = [
     simple: ({ members }, { globals }) => {
       const rows = members.map(({ ID, name, peerURLs, clientURLs, isLearner }) => [
         formatId(ID),
-        name === '' ? 'unstarted' : 'started',
+        hasStarted({ name }) ? 'started' : 'unstarted',
         name,
         peerURLs.join(),
         clientURLs.join(),
@@ -200,7 +200,9 @@ async function selectEndpoints({ flags, globals }: ClusterCall): Promise<readonl
     throw commandError('no member has a client URL; omit --cluster, or use `raftkv status`');
   }
   for (const { name, clientURLs } of members) {
-    if (name !== '' && clientURLs.length === 0) note(`Skipping ${name}, which has no client URL`);
+    if (hasStarted({ name }) && clientURLs.length === 0) {
+      note(`Skipping ${name}, which has no client URL`);
+    }
   }
   return endpoints;
 }

@@ -1,8 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { hasReason } from '../../client/errors.js';
 import { hasSameUrls } from '../../config/urls.js';
-import { formatId } from '../../lib/ids.js';
-import { shownName } from '../../member/status/checks.js';
+import { formatId, hasStarted, shownName } from '../../lib/ids.js';
 import { ClusterService } from '../../rpc/generated/etcdserverpb.js';
 import { askForStatus, type MemberView, viewCluster } from '../cluster-view.js';
 import { defineCommand, type Globals } from '../command.js';
@@ -40,7 +39,7 @@ export function planReplacement(
   const failed = views.find(({ id }) => id === failedId);
   const joined = views.find((view) => view !== failed && hasSameUrls(view.peerUrls, peerURLs));
   const others = views.filter((view) => view !== failed && view !== joined);
-  const stopped = others.filter((member) => !member.isRunning && member.name !== '');
+  const stopped = others.filter((member) => !member.isRunning && hasStarted(member));
   if (failed?.isRunning) reject(`member ${shownName(failed)} is running; stop it first`);
   if (others.every((member) => member.isLearner)) {
     reject(
@@ -180,7 +179,7 @@ export const replaceMember = defineCommand({
             'Start it with an empty data directory and these settings:';
           await report('added', ID, `${advice}\n\n${settingLines(environment)}`, { environment });
           await until('the new member did not start', async () =>
-            (await list()).find((member) => member.ID === ID && member.name !== ''),
+            (await list()).find((member) => member.ID === ID && hasStarted(member)),
           );
           await report('started', ID, `has started as ${name} and is receiving the data`);
         }

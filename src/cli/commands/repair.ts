@@ -68,7 +68,7 @@ async function repairWith(client: Client, login: RepairLogin, isConfirmed: boole
 }
 
 function describeConsequences(plan: RepairResponse): string {
-  const { name, revision, unappliedEntries, missing, survivors, outdated, isSelfManaged } = plan;
+  const { name, revision, unappliedEntries, missing, survivors, isSelfManaged } = plan;
   const fate = isSelfManaged ? 'set their data aside and join again' : 'stop, and keep their data';
   const lines = [
     `These voters do not answer: ${missing.join(', ')}.`,
@@ -86,12 +86,5 @@ function describeConsequences(plan: RepairResponse): string {
     `  Stop them first: all writes that they accept are lost once they reconnect to ${name}.`,
     `- All other members ${fate}.`,
   ];
-  if (outdated.length > 0) {
-    lines.push(
-      '  The following members run release 0.2.0, which ignores the repair, ' +
-        `so they can cause a split brain: ${outdated.join(', ')}.`,
-      '  Stop these members, and upgrade them before you start them again.',
-    );
-  }
   return `${lines.join('\n')}\n`;
 }

@@ -9,9 +9,9 @@ import { ClientError } from '../../client/errors.js';
 import { PART_BYTES, restoreCluster } from '../../client/restore.js';
 import { SystemClock } from '../../lib/clock.js';
 import { asError } from '../../lib/errors.js';
-import { formatId, formatPaddedId } from '../../lib/ids.js';
+import { formatId, formatPaddedId, shownName } from '../../lib/ids.js';
 import { MIN_FREE_BYTES } from '../../lib/limits.js';
-import { counted, shownName } from '../../member/status/checks.js';
+import { counted } from '../../member/status/checks.js';
 import { AuthService } from '../../rpc/generated/etcdserverpb.js';
 import {
   ClusterStatusService,
@@ -19,6 +19,7 @@ import {
   RestoreRequest_Step as Step,
   RestoreService,
 } from '../../rpc/generated/raftkv.status.js';
+import { EtcdError, ProtocolText } from '../../rpc/status.js';
 import { findBackup, openLocation, withLocalFile } from '../backups.js';
 import type { Globals } from '../command.js';
 import { explain, withClient } from '../connect.js';
@@ -106,7 +107,7 @@ export async function cancelRunning(client: Client): Promise<void> {
 }
 
 function isRefusal(thrown: unknown): boolean {
-  return thrown instanceof ClientError && thrown.message.includes('the restore has failed');
+  return thrown instanceof ClientError && thrown.message.includes(ProtocolText.restoreFailed);
 }
 
 /** Verifies a backup in a local file, and describes it. */
@@ -250,9 +251,9 @@ async function saveCurrentState(id: bigint, options: RunningRestore, signal: Abo
 }
 
 function describeError(thrown: unknown, globals: Globals): string {
-  if (thrown instanceof ClientError && thrown.message.includes('not capable')) {
+  if (thrown instanceof ClientError && thrown.message.includes(EtcdError.notCapable)) {
     return (
-      'a member has never started, or last ran version 0.2.0, ' +
+      'a member has never started, or has not started since an upgrade, ' +
       'so it may not support a restore; start or remove that member'
     );
   }

@@ -1,5 +1,4 @@
-import { formatId } from '../../lib/ids.js';
-import { shownName } from '../../member/status/checks.js';
+import { formatId, shownName } from '../../lib/ids.js';
 import { findingText } from '../../member/status/findings.js';
 import { EtcdError } from '../../rpc/status.js';
 import { type MemberView, viewCluster } from '../cluster-view.js';

@@ -61,10 +61,7 @@ interface MembersResponse {
   /** The member that serves this page. */
   readonly responding_member_id: string;
   readonly members?: readonly Member[];
-  /**
-   * The overall assessment of the cluster's health. It is missing if the request reached a member
-   * that runs raftkv 0.3.0, which can happen behind a load balancer.
-   */
+  /** The overall assessment of the cluster's health. */
   readonly verdict?: Verdict;
 }
 

@@ -2,7 +2,7 @@ import { type Command, CommandKind } from '../../kv/commands.js';
 import { KvError } from '../../kv/errors.js';
 import type { ApplyOutcome } from '../../kv/results.js';
 import { exponentialBounds, OutcomeHistograms } from '../../lib/histogram.js';
-import { LimitedLog } from '../../lib/logger.js';
+import { LimitedLog, RoutineWarning } from '../../lib/logger.js';
 import type { LocalContext } from '../context.js';
 import { requestMetricName } from '../requests/request-durations.js';
 
@@ -61,6 +61,6 @@ export class SlowApplies {
       requestBytes: command.request.length,
       ...result,
     };
-    this.#log.warn(name, fields, 'apply request took too long');
+    this.#log.warn(name, fields, RoutineWarning.slowApply);
   }
 }

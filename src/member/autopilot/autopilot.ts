@@ -1,6 +1,5 @@
 import { changedMembers, isVoter, type MemberChange } from '../../kv/members.js';
 import { hasQuorum, type RaftNode } from '../../raft/node.js';
-import { isOutdated } from '../command-version.js';
 import type { MemberContext } from '../context.js';
 import type { ReconfigurationQueue } from '../membership/reconfiguration.js';
 import { currentVoterSettings } from './voter-count.js';
@@ -53,8 +52,7 @@ export class Autopilot {
 
   /** Whether this member is the leader, and may promote a learner soon. */
   get hasVacancy(): boolean {
-    const { consensus } = this.context;
-    if (!consensus.isLeader || this.context.members().some(isOutdated)) return false;
+    if (!this.context.consensus.isLeader) return false;
     // Count a learner that is making progress as healthy, because it will soon have caught up.
     const members = this.#observe().map((member) =>
       member.isLearner && member.stalledFor < 1 ? { ...member, isHealthy: true } : member,
@@ -99,10 +97,6 @@ export class Autopilot {
 
   #dueVoters(members: readonly ObservedMember[]): ObservedMember[] | null {
     const { clock, electionTimeoutMs } = this.context;
-    // Do not change the voters while a member runs 0.2.0, which cannot read the entry of a joint
-    // change. This build never connects to such a member. But a member that runs 0.3.0 could become
-    // the leader later, and would then send the entry to the 0.2.0 member.
-    if (members.some(isOutdated)) return null;
     const isNew = clock.now() - this.#watchingSince < electionTimeoutMs;
     if (isNew && !members.every(({ isHealthy }) => isHealthy)) return null;
     const wanted = wantedVoters(members, currentVoterSettings(this.context));

@@ -1,5 +1,6 @@
 import { hasAnyPeerUrl, isVoter, type MemberRecord } from '../../kv/members.js';
 import { groupBy } from '../../lib/group-by.js';
+import { hasStarted } from '../../lib/ids.js';
 import { failureDomain, failureTolerance, hostOf, majoritySize } from '../../lib/voters.js';
 import { MAX_MANAGED_LEARNERS } from '../membership/reconfiguration.js';
 
@@ -194,7 +195,7 @@ function hasReturned(
   members: readonly ObservedMember[],
 ): boolean {
   const namesakes = members.filter((other) => other.isHealthy && other.name === name);
-  return name !== '' && hasAnyPeerUrl(namesakes, peerURLs);
+  return hasStarted({ name }) && hasAnyPeerUrl(namesakes, peerURLs);
 }
 
 function isHealthy(member: ObservedMember): boolean {

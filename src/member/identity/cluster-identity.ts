@@ -45,8 +45,8 @@ export type Relation =
   | 'unrelated';
 
 /**
- * Returns how the peer's cluster is related to this member's cluster. All comparisons of two
- * clusters go through this function.
+ * Returns how the peer's cluster is related to this member's cluster. Use this function
+ * whenever the answer decides whether to trust a peer, because equal cluster IDs are not enough.
  */
 export function relate(own: ClusterIdentity, peer: ClusterIdentity): Relation {
   const [ours, theirs] = [own.timeline, peer.timeline];

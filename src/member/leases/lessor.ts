@@ -1,4 +1,5 @@
-import { CommandKind, mayEndLease } from '../../kv/commands.js';
+import { mayEndLease } from '../../kv/command-table.js';
+import { CommandKind } from '../../kv/commands.js';
 import { recordedSeconds, type StoredLease } from '../../kv/lease-table.js';
 import { LeaseExpire } from '../../rpc/generated/raftkv.commands.js';
 import type { LeaseTimeRequest } from '../../rpc/generated/raftkv.raft.js';

@@ -3,6 +3,7 @@ import { type MemberChange, memberChangeMessage, type MemberRecord } from '../..
 import { asError } from '../../lib/errors.js';
 import { formatId } from '../../lib/ids.js';
 import { MAX_WAITING_REQUESTS } from '../../lib/limits.js';
+import { RoutineWarning } from '../../lib/logger.js';
 import type { RaftNode } from '../../raft/node.js';
 import type { MemberChangeRequest, MemberChangeResponse } from '../../rpc/generated/raftkv.raft.js';
 import { promised, type RequestContext } from '../calls.js';
@@ -251,6 +252,6 @@ export async function transferToBest(
   try {
     if (successor !== null) await node.transferLeadership(successor);
   } catch (err) {
-    logger.warn({ err }, 'failed to transfer the leadership');
+    logger.warn({ err }, RoutineWarning.transferFailed);
   }
 }

@@ -8,6 +8,7 @@ import {
   type MemberList,
   type MemberRecord,
 } from '../../kv/members.js';
+import { hasStarted } from '../../lib/ids.js';
 import { majoritySize } from '../../lib/voters.js';
 import type { Configuration } from '../../raft/messages.js';
 import type { RaftNode } from '../../raft/node.js';
@@ -286,9 +287,8 @@ function checkVoters(
   view: ClusterView,
   needed: { readonly started: number; readonly healthy: number },
 ): RefusalCode | null {
-  // A member publishes its name when it starts for the first time. A healthy member also
-  // counts as started, even if it has not published its name yet.
-  const started = voters.filter(({ id, name }) => name !== '' || view.isHealthy(id));
+  // A healthy member also counts as started, even if it has not published its name yet.
+  const started = voters.filter((voter) => hasStarted(voter) || view.isHealthy(voter.id));
   if (started.length < needed.started) return 'MEMBER_NOT_ENOUGH_STARTED';
   const healthy = voters.filter(({ id }) => view.isHealthy(id));
   return healthy.length < needed.healthy ? 'MEMBER_UNHEALTHY' : null;

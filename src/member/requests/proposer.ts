@@ -14,14 +14,8 @@ import { type MemberError, OVERLOADED } from '../errors.js';
 import type { NoSpaceAlarm } from '../space/no-space-alarm.js';
 import { type PendingProposals, writeRefusal } from './proposals.js';
 import { type RequestDurations, requestMetricName } from './request-durations.js';
-import { estimateCost, isUrgent, weighWrite } from './write-costs.js';
+import { estimateCost, laneOf, weighWrite } from './write-costs.js';
 
-/**
- * Admission control multiplies the weight of a write from an unauthenticated client by this factor.
- * Otherwise any user could get more than their share of the write capacity by also connecting
- * without credentials.
- */
-const UNAUTHENTICATED_FACTOR = 16;
 /**
  * The fraction of the leader's limit on uncommitted bytes that one member's writes can use. This
  * lower limit makes the member slow down its busiest callers before the leader has to reject
@@ -68,10 +62,10 @@ export class Proposer {
     decoded?: Write,
   ): void {
     const { clock, consensus, admission, raft } = this.context;
-    const isOrdinary = !isUrgent(kind, decoded);
+    const lane = laneOf(kind, decoded);
     const { budget: { owner, requestBytes } = MEMBER_BUDGET, remainingMs = Infinity } = call;
     if (
-      isOrdinary &&
+      lane === 'writes' &&
       call.unreadMs &&
       admission.refusesUnread(owner, remainingMs, call.unreadMs, call.isFlooding)
     ) {
@@ -104,12 +98,10 @@ export class Proposer {
       const payload = encodeCommand(kind, this.pending.bootId, sequence, request, credentials);
       this.#send(sequence, payload, call, deadline);
     };
-    const lane = admission.lanes[isOrdinary ? 'writes' : 'urgentWrites'];
-    const factor = owner.user === null ? UNAUTHENTICATED_FACTOR : 1;
     // A small write can keep a large request in memory, even after its call was cancelled.
     const bytes = Math.max(request.length, requestBytes);
-    const weight = factor * weighWrite(cost, bytes / (LOG_PART * raft.maxUncommittedBytes));
-    lane.enter(call, weight, now, start, (error) => {
+    const weight = weighWrite(cost, bytes / (LOG_PART * raft.maxUncommittedBytes));
+    admission.lanes[lane].enter(call, weight, now, start, (error) => {
       this.#refused++;
       done(error);
     });

@@ -1,6 +1,7 @@
 import { MAX_WEIGHT } from '../../admission/admission.js';
 import type { Credentials } from '../../kv/auth/permissions.js';
-import { CommandKind } from '../../kv/commands.js';
+import { COMMANDS } from '../../kv/command-table.js';
+import type { CommandKind } from '../../kv/commands.js';
 import { KvError } from '../../kv/errors.js';
 import type { Write, WriteCost } from '../../kv/txn-cost.js';
 import type { RequestOp } from '../../rpc/generated/etcdserverpb.js';
@@ -47,19 +48,24 @@ export function weighWrite(cost: WriteCost, sizePart = 0): number {
   return Math.max(1, Math.round(part * MAX_WEIGHT));
 }
 
+/** The lane in which a command waits for admission. */
+export function laneOf(kind: CommandKind, write: Write | undefined): 'writes' | 'urgentWrites' {
+  if (!write) return COMMANDS[kind].lane;
+  return isUrgent(write) ? 'urgentWrites' : 'writes';
+}
+
 /**
  * Whether a write is urgent, which means that it must not wait behind puts. For example, deleting a
  * single key is urgent, because that is how a lock is released.
  */
-export function isUrgent(kind: CommandKind, write: Write | undefined): boolean {
-  if (!write) return kind !== CommandKind.put && kind !== CommandKind.leaseGrant;
+function isUrgent(write: Write): boolean {
   if ('compare' in write) return !write.success.some(isOrdinary) && !write.failure.some(isOrdinary);
   return 'rangeEnd' in write && write.rangeEnd === '';
 }
 
 function isOrdinary({ request }: RequestOp): boolean {
   if (request?.case === 'requestRange') return false;
-  return !request || !isUrgent(CommandKind.txn, request.value);
+  return !request || !isUrgent(request.value);
 }
 
 function isPermitted(kv: KvReader, write: Write, caller: Credentials | null): boolean {

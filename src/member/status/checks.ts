@@ -1,6 +1,6 @@
 /* The health checks of a cluster. They use no clock and no network. */
 import { groupBy } from '../../lib/group-by.js';
-import { formatId } from '../../lib/ids.js';
+import { shownName } from '../../lib/ids.js';
 import { ago, formatTime } from '../../lib/time-text.js';
 import type {
   DescribedMember,
@@ -13,7 +13,7 @@ import { finding, type FindingCode } from './findings.js';
 /** A healthy member can be this many entries behind during a burst of writes. */
 const USUAL_LAG = 5_000;
 /** A member may need this long after its start to connect to all of its peers. */
-const CONNECT_SECONDS = 5;
+export const CONNECT_SECONDS = 5;
 
 export interface Named {
   readonly id: bigint;
@@ -108,8 +108,7 @@ function* ownReports({ reports }: Reports): Generator<Finding> {
   for (const member of reports) {
     const { findings, errors, secondClusterUrl: url } = member.status;
     if (url) yield finding('SECOND_CLUSTER', `split brain: a second cluster answers at ${url}`);
-    // Members that run raftkv 0.3.0 or etcd report only error texts, and no findings. Turn those
-    // texts into findings.
+    // The Status call of the etcd API reports only error texts. Turn those texts into findings.
     const all =
       findings.length > 0 ? findings : errors.map((text) => finding('REPORTED_ERROR', text));
     for (const own of all.filter(({ subject }) => subject !== 'alarms')) {
@@ -278,13 +277,6 @@ export function* discovery({ members, reports }: Reports): Generator<Finding> {
       group,
     );
   }
-}
-
-/**
- * Returns the member's name. If the member has never started and so has no name, returns its id.
- */
-export function shownName({ id, name }: Named): string {
-  return name || formatId(id);
 }
 
 export function listNames(members: readonly Named[]): string {

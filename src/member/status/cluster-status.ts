@@ -12,7 +12,7 @@ import type {
 import type { MemberContext } from '../context.js';
 import type { Maintenance } from '../maintenance/maintenance.js';
 import { toMemberRecords } from '../membership/reconfiguration.js';
-import { checkReports, discovery, listNames } from './checks.js';
+import { checkReports, CONNECT_SECONDS, discovery, listNames } from './checks.js';
 import { finding } from './findings.js';
 import { currentHealth, type HealthCheck } from './health-check.js';
 import { etcdErrors, ownFindings } from './own-findings.js';
@@ -195,10 +195,9 @@ export class StatusReporter {
     };
     const findings = checkReports({ members: kv().members(), reports: [report] });
     findings.push(...discovery({ members: [report], reports: [report] }));
-    if (
-      consensus.isVoter &&
-      consensus.otherVoters.some((id) => this.disconnectedIds.includes(id))
-    ) {
+    const { uptimeSeconds, disconnectedIds } = report.status;
+    const lacksVoter = consensus.otherVoters.some((id) => disconnectedIds.includes(id));
+    if (consensus.isVoter && lacksVoter && uptimeSeconds >= CONNECT_SECONDS) {
       findings.push(finding('VOTERS_DISCONNECTED', 'cannot reach another voter'));
     }
     const health = currentHealth(consensus);

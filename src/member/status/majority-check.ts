@@ -1,6 +1,6 @@
+import { shownName } from '../../lib/ids.js';
 import type { DescribedMember } from '../../rpc/generated/raftkv.status.js';
 import type { MemberContext } from '../context.js';
-import { shownName } from './checks.js';
 import type { StatusReporter } from './cluster-status.js';
 import { findingText, remedyFor } from './findings.js';
 import { judge } from './verdict.js';

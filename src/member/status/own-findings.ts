@@ -1,10 +1,11 @@
 /* The problems that a member can find without asking others. It reports them in its status. */
 import type { Owner } from '../../admission/callers.js';
 import { AlarmType } from '../../kv/alarms.js';
+import { shownName } from '../../lib/ids.js';
 import { shortText } from '../../lib/logger.js';
 import type { Finding } from '../../rpc/generated/raftkv.status.js';
 import type { Maintenance } from '../maintenance/maintenance.js';
-import { alarmFinding, type Named, shownName } from './checks.js';
+import { alarmFinding, type Named } from './checks.js';
 import { finding } from './findings.js';
 
 /** Memory use above this fraction of the maximum is reported as a problem. */

@@ -1,9 +1,11 @@
 /*
- * This is the only module that judges the health of a cluster. All other code just shows the
- * resulting verdict or acts on it.
+ * Judges the health of a cluster from the status of all its members, for `raftkv status`,
+ * `raftkv doctor` and the console. The metrics and probes cannot wait for all members, and use
+ * `StatusReporter.findings` and the leader's health check instead.
  */
 import { isVoter } from '../../kv/members.js';
 import { groupBy } from '../../lib/group-by.js';
+import { shownName } from '../../lib/ids.js';
 import { failureDomain, failureTolerance, majoritySize, votersAmong } from '../../lib/voters.js';
 import type {
   DescribedMember,
@@ -11,7 +13,7 @@ import type {
   Verdict as Message,
   Zone,
 } from '../../rpc/generated/raftkv.status.js';
-import { checkCluster, counted, findDisconnected, shownName } from './checks.js';
+import { checkCluster, counted, findDisconnected } from './checks.js';
 import { finding, type Severity, withCode } from './findings.js';
 
 export type Verdict = Message & { readonly summary: Finding };

@@ -443,7 +443,6 @@ export function handleAppendEntries(raft: Raft, args: AppendEntriesArgs): Decisi
       hintTerm: 0,
       needsSnapshot: neededSnapshot !== null,
       isWatched: raft.ports.stateMachine.isWatched,
-      hasFollowerCommit: true,
       hasDiverged: false,
       commitIndex: raft.commitIndex,
     },
@@ -481,7 +480,6 @@ function rejection(raft: Raft): AppendEntriesReply {
     hintTerm: 0,
     needsSnapshot: false,
     isWatched: false,
-    hasFollowerCommit: false,
     hasDiverged: false,
     commitIndex: raft.commitIndex,
   };

@@ -45,7 +45,7 @@ async function forwardProposalsTo(
 ): Promise<void> {
   const term = raft.currentTerm;
   const proposals = batch.map(({ payload }) => payload);
-  const args: ForwardProposalsArgs = { term, originId: raft.id, proposals, usesReserve: true };
+  const args: ForwardProposalsArgs = { term, originId: raft.id, proposals };
   const reply = await raft.replyInTerm(raft.ports.transport.forwardProposals(leader, args));
   if (reply && !raft.stopped) raft.observeTerm(reply.term);
   for (const [position, proposal] of batch.entries()) {

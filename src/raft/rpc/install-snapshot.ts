@@ -1,4 +1,5 @@
 import { formatId } from '../../lib/ids.js';
+import { RoutineWarning } from '../../lib/logger.js';
 import { findDivergence, rejectsLeader } from '../divergence.js';
 import { SnapshotExpiredError, StorageError } from '../errors.js';
 import type { IncomingTransfer } from '../incoming-snapshot.js';
@@ -57,7 +58,7 @@ export async function sendSnapshotTo(
     if (!(error instanceof SnapshotExpiredError)) throw error;
     raft.ports.logger.warn(
       { peer: formatId(peer), reason: error.message },
-      'aborted a snapshot transfer',
+      RoutineWarning.snapshotAborted,
     );
   } finally {
     raft.counts.sentSnapshots[installed ? 'succeeded' : 'failed']++;

@@ -1,4 +1,5 @@
 import { formatId } from '../../lib/ids.js';
+import { RoutineWarning } from '../../lib/logger.js';
 import { TransferError } from '../errors.js';
 import { judgeHealth } from '../health.js';
 import type { Progress } from '../leader-state.js';
@@ -77,7 +78,7 @@ export function transferToBestPeer(
     if (error) {
       raft.ports.logger.warn(
         { err: error, term: raft.currentTerm },
-        'leadership was not transferred',
+        RoutineWarning.transferAbandoned,
       );
     }
   });

@@ -25,7 +25,6 @@ test('a leader that was paused does not hand over a lock before a majority confi
         hintTerm: 0,
         needsSnapshot: false,
         isWatched: false,
-        hasFollowerCommit: false,
         hasDiverged: false,
         commitIndex: 0,
       };

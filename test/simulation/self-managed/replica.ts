@@ -10,6 +10,7 @@ import { MemberError } from '../../../src/member/errors.js';
 import type { Member } from '../../../src/member/member.js';
 import { isDamage, openMemberDisk } from '../../../src/member/member-disk.js';
 import { defaultMemberOptions, type MemberOptions } from '../../../src/member/options.js';
+import { ProtocolText } from '../../../src/rpc/status.js';
 import type { Disk } from '../../../src/storage/disk.js';
 import { SET_ASIDE } from '../../../src/storage/files.js';
 import { readMemberMarker } from '../../../src/storage/member-store.js';
@@ -21,7 +22,7 @@ import {
   Volume,
   type VolumeImage,
 } from '../../../src/testing/simulation/volume.js';
-import { type JoinHandler, NO_CLUSTER_YET } from '../../../src/transport/join.js';
+import type { JoinHandler } from '../../../src/transport/join.js';
 import { ifServing } from '../inspect.js';
 import { assertInvariant, InvariantViolation } from '../violation.js';
 import { type Backup, drawBackups, SimRestorer } from './backups.js';
@@ -467,7 +468,7 @@ export class Replica extends Machine {
 /** A static member describes only its cluster, and only when it has data. */
 function asStaticMember(member: Member, answers: JoinHandler): JoinHandler {
   const describe = () => {
-    if (member.members().length === 0) throw new Error(NO_CLUSTER_YET);
+    if (member.members().length === 0) throw new Error(ProtocolText.noClusterYet);
     const { id, peerURLs, cluster } = answers.describe();
     return { ...NO_ANSWER, id, peerURLs, cluster };
   };
