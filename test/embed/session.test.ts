@@ -108,13 +108,22 @@ test('little data is queued for a node that does not read, and it gets the lates
 
 test('cancels the calls of a node that cancels them or disconnects', async () => {
   const cancelled: string[] = [];
+  let started = 0;
   const { frames } = await connected(
-    (request, context) => context.onCancel(() => cancelled.push(request.toString())),
-    () => ({ onMessage: ignore, onEnd: ignore, onCancel: () => cancelled.push('stream') }),
+    (request, context) => {
+      started++;
+      context.onCancel(() => cancelled.push(request.toString()));
+    },
+    () => {
+      started++;
+      return { onMessage: ignore, onEnd: ignore, onCancel: () => cancelled.push('stream') };
+    },
   );
   frames.send(1, call('unary'), Buffer.from('first'));
   frames.send(2, call('unary'), Buffer.from('second'));
   frames.send(3, call('stream'));
+  // On a busy machine, a call can still wait for its turn. It would then never start.
+  await until('all have started', () => started === 3);
   frames.send(2, { kind: 'cancel' });
   frames.close();
   await until('all are cancelled', () => cancelled.length === 3);
