@@ -7,9 +7,13 @@ import { commands, commandsByTask } from './commands/index.js';
 import { embeddedFlags } from './embedded.js';
 import { badArguments } from './failure.js';
 import { globalFlags } from './globals.js';
-import { writeLine } from './output.js';
+import { terminalColumns, writeLine } from './output.js';
 
-const WIDTH = 110;
+/** The help is as wide as the terminal, within these limits. */
+const MIN_WIDTH = 40;
+export const MAX_WIDTH = 110;
+/** The width if the output is not a terminal, as in `raftkv --help | less`. */
+const DEFAULT_WIDTH = 80;
 const GLOBAL_FLAGS_HINT = 'raftkv --help shows the global flags.';
 const SHELLS = ['bash', 'zsh', 'fish'];
 
@@ -54,13 +58,17 @@ function globalFlagsHelp(): Promise<string> {
     .getHelp();
 }
 
+function screenWidth(): number {
+  return Math.max(MIN_WIDTH, Math.min(terminalColumns() ?? DEFAULT_WIDTH, MAX_WIDTH));
+}
+
 function newScreen(argv: readonly string[] = []) {
   return yargs(argv)
     .scriptName('raftkv')
     .version(false)
     .help(false)
     .parserConfiguration({ 'camel-case-expansion': false })
-    .wrap(WIDTH);
+    .wrap(screenWidth());
 }
 
 /**
@@ -70,8 +78,10 @@ function newScreen(argv: readonly string[] = []) {
 export async function commandHelp(
   { usage, description, flags = {}, examples }: Command,
   moreFlags: Record<string, Options> = {},
+  width = screenWidth(),
 ): Promise<string> {
   const help = await newScreen()
+    .wrap(width)
     .usage(`raftkv ${usage}\n\n${description}`)
     .options(flags)
     .group(Object.keys(flags), 'Flags:')

@@ -72,15 +72,28 @@ async function run(argv: readonly string[]): Promise<number | void> {
     .catch((thrown: unknown) => report(thrown, globals, command.unreachableAdvice));
 }
 
+/** The commands that do what other programs call by these names. */
+const SYNONYMS = new Map([
+  ['backup', 'snapshot save'],
+  ['delete', 'del'],
+  ['rm', 'del'],
+  ['set', 'put'],
+  ['ls', 'get "" --prefix --keys-only'],
+  ['members', 'member list'],
+  ['start', 'server'],
+]);
+
 /** Lists the commands of a group such as `member`. @throws Failure if the words name no group */
 function suggestCommands(names: readonly string[], first: string, second = '-'): Promise<void> {
   const group = names.filter((name) => name.startsWith(`${first} `));
   if (group.length > 0 && second.startsWith('-')) return showHelp([first]);
   const typed = group.length > 0 ? `${first} ${second}` : first;
   const otherwise = group.length > 0 ? `; use ${group.join(', ')}` : '; see raftkv --help';
-  throw commandError(
-    `unknown command "${typed}" for "raftkv"${didYouMean(typed, names) || otherwise}`,
-  );
+  // The user may have left out the group, as in `raftkv restore`.
+  const meant =
+    SYNONYMS.get(typed) ?? names.filter((name) => name.endsWith(` ${typed}`)).join(' or ');
+  const advice = meant ? `; did you mean ${meant}?` : didYouMean(typed, names) || otherwise;
+  throw commandError(`unknown command "${typed}" for "raftkv"${advice}`);
 }
 
 /** @throws Failure if there are fewer or more arguments than `usage` allows */

@@ -129,6 +129,31 @@ export function formatRows({ format }: Globals, head: Row, rows: readonly Row[])
   ];
 }
 
+/** The width of the terminal, or of the variable COLUMNS. Undefined if there is neither. */
+export function terminalColumns(): number | undefined {
+  return Number(process.env['COLUMNS']) || process.stdout.columns || undefined;
+}
+
+/**
+ * Breaks a text between words so that it fits the terminal, and indents the continuation lines. A
+ * command in backticks stays on one line, so that it can be copied.
+ */
+export function wrappedLines(text: string): string[] {
+  const width = terminalColumns() ?? Infinity;
+  const [first = '', ...words] = text.match(/(?:`[^`]*`|\S)+/g) ?? [];
+  const lines: string[] = [];
+  let line = first;
+  for (const word of words) {
+    if (`${line} ${word}`.length <= width) {
+      line += ` ${word}`;
+    } else {
+      lines.push(`${line}\n`);
+      line = `  ${word}`;
+    }
+  }
+  return [...lines, `${line}\n`];
+}
+
 /** Formats rows as lines with aligned columns. */
 export function alignedLines(rows: readonly Row[]): string[] {
   const widths = columnWidths(rows);

@@ -256,6 +256,21 @@ test('status names the members', async () => {
   );
 });
 
+test('status fits the terminal, and leaves out the least useful columns', async () => {
+  for (const [COLUMNS, head] of [
+    ['80', /^MEMBER +ENDPOINT +ROLE +TERM +INDEX +LAG +DB SIZE +VERSION\n/],
+    ['30', /^MEMBER +ROLE +LAG +VERSION\n/],
+  ] as const) {
+    const { stdout } = await command(['status'], { environment: { ...environment, COLUMNS } });
+    assert.match(stdout, head);
+    assert.deepEqual(
+      stdout.split('\n').filter(({ length }) => length > Number(COLUMNS)),
+      [],
+    );
+    assert.match(stdout.replaceAll('\n  ', ' '), /quorum 1, tolerates no more failures\n$/);
+  }
+});
+
 test('users, roles and passwords', async () => {
   await assertPrints({
     'user add alice:pw': 'User alice created\n',
@@ -384,6 +399,13 @@ test('mistakes in a command line', async () => {
   await assertFails({
     bogus: [1, /^Error: unknown command "bogus" for "raftkv"; see raftkv --help$/m],
     'gte k': [1, /; did you mean get\?$/m],
+    'backup file': [1, /; did you mean snapshot save\?$/m],
+    'restore file': [1, /; did you mean snapshot restore\?$/m],
+    'delete k': [1, /; did you mean del\?$/m],
+    'set k v': [1, /; did you mean put\?$/m],
+    ls: [1, /; did you mean get "" --prefix --keys-only\?$/m],
+    health: [1, /; did you mean endpoint health\?$/m],
+    'grant 60': [1, /; did you mean lease grant\?$/m],
     'member lst': [1, /; did you mean member list\?$/m],
     'alarm bogus': [1, /"alarm bogus" for "raftkv"; use alarm list, alarm disarm$/m],
     'get --prefx k': [1, /^Error: unknown flag: --prefx; did you mean --prefix\?$/m],

@@ -7,7 +7,7 @@ import { fileURLToPath } from 'node:url';
 import { commands } from '../../src/cli/commands/index.js';
 import { ExitCode } from '../../src/cli/failure.js';
 import { acceptedFlags } from '../../src/cli/globals.js';
-import { commandHelp } from '../../src/cli/help.js';
+import { commandHelp, MAX_WIDTH } from '../../src/cli/help.js';
 import { optionFlags } from '../../src/config/options.js';
 import { command } from './in-process.js';
 
@@ -21,7 +21,8 @@ const chapter = readFileSync(join(root, 'docs', 'reference', 'command-line.md'),
 async function commandReference(): Promise<string> {
   const chapters = commands.map(async (command) => {
     return (
-      `\n## ${command.name}\n\n\`\`\`text\n` + `${(await commandHelp(command)).trimEnd()}\n\`\`\`\n`
+      `\n## ${command.name}\n\n\`\`\`text\n` +
+      `${(await commandHelp(command, {}, MAX_WIDTH)).trimEnd()}\n\`\`\`\n`
     );
   });
   return `# Commands
@@ -55,6 +56,24 @@ test('prints help for all commands, a group and a command', async () => {
   assert.match(all, /^Back up and restore:\n {2}raftkv snapshot save /m);
   const server = await help('server', '-help');
   for (const flag of optionFlags) assert.ok(server.includes(`--${flag} `), flag);
+});
+
+test('the help fits the terminal, except for its examples', async () => {
+  for (const [COLUMNS, width] of [
+    ['', 80],
+    ['60', 60],
+    ['200', MAX_WIDTH],
+  ] as const) {
+    for (const name of ['', 'member', 'get', 'snapshot restore', 'server']) {
+      const { stdout } = await command(['help', ...name.split(' ')], { environment: { COLUMNS } });
+      const lines = stdout.replace(/^Examples:\n(.+\n)+/m, '').split('\n');
+      assert.deepEqual(
+        lines.filter(({ length }) => length > width),
+        [],
+        `${name} in ${width}`,
+      );
+    }
+  }
 });
 
 test('the name of a group lists its commands', async () => {

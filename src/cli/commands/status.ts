@@ -4,7 +4,7 @@ import { EtcdError } from '../../rpc/status.js';
 import { type MemberView, viewCluster } from '../cluster-view.js';
 import { defineCommand } from '../command.js';
 import { ExitCode } from '../failure.js';
-import { alignedLines, humanBytes, writeResult } from '../output.js';
+import { alignedLines, humanBytes, terminalColumns, wrappedLines, writeResult } from '../output.js';
 
 /**
  * The exit code for each severity of the summary. The severity `critical` is not listed here,
@@ -57,25 +57,39 @@ function roleText({ role, isLearner, phase, voteChange, isUnhealthy }: Row): str
   return notes.length === 0 ? role : `${role} (${notes.join(', ')})`;
 }
 
-const HEAD = [
-  'MEMBER',
-  'ID',
-  'ENDPOINT',
-  'ZONE',
-  'ROLE',
-  'TERM',
-  'INDEX',
-  'LAG',
-  'DB SIZE',
-  'VERSION',
-];
+const ifAnswering = (cell: (row: Row) => number | string) => (row: Row) =>
+  row.role === 'unreachable' ? '-' : String(cell(row));
 
-function toCells(row: Row): string[] {
-  const { member, id, endpoint, zone, role, term, index, lag, dbSizeBytes, version, error } = row;
-  const values = [term, index, lag, humanBytes(dbSizeBytes)].map((value) =>
-    role === 'unreachable' ? '-' : String(value),
-  );
-  return [member, id, endpoint, zone || '-', roleText(row), ...values, version || error];
+const COLUMNS: Readonly<Record<string, (row: Row) => string>> = {
+  MEMBER: ({ member }) => member,
+  ID: ({ id }) => id,
+  ENDPOINT: ({ endpoint }) => endpoint,
+  ZONE: ({ zone }) => zone || '-',
+  ROLE: roleText,
+  TERM: ifAnswering(({ term }) => term),
+  INDEX: ifAnswering(({ index }) => index),
+  LAG: ifAnswering(({ lag }) => lag),
+  'DB SIZE': ifAnswering(({ dbSizeBytes }) => humanBytes(dbSizeBytes)),
+  VERSION: ifAnswering(({ version }) => version),
+};
+
+/** The columns that a narrow terminal may lack, starting with the most useful one. */
+const OPTIONAL_COLUMNS = ['ZONE', 'LAG', 'VERSION', 'ENDPOINT', 'DB SIZE', 'TERM', 'INDEX', 'ID'];
+
+/** Formats the table with the columns that fit the terminal. */
+function tableLines(rows: readonly Row[]): string[] {
+  const linesWith = (titles: readonly string[]) => {
+    const columns = Object.entries(COLUMNS).filter(([title]) => titles.includes(title));
+    const cells = rows.map((row) => columns.map(([, cell]) => cell(row)));
+    return alignedLines([columns.map(([title]) => title), ...cells]);
+  };
+  const fits = (line: string) => line.trimEnd().length <= (terminalColumns() ?? Infinity);
+  const titles = ['MEMBER', 'ROLE'];
+  for (const title of OPTIONAL_COLUMNS) {
+    if (title === 'ZONE' && rows.every(({ zone }) => zone === '')) continue;
+    if (linesWith([...titles, title]).every(fits)) titles.push(title);
+  }
+  return linesWith(titles);
 }
 
 export const status = defineCommand({
@@ -91,10 +105,7 @@ export const status = defineCommand({
     const { serves, state, tolerance, zones, summary } = verdict;
     const furthest = Math.max(...views.map(({ status }) => status?.appliedIndex ?? 0));
     const rows = views.map((view) => toRow(view, furthest));
-    const hasZones = rows.some(({ zone }) => zone !== '');
-    const table = [HEAD, ...rows.map(toCells)].map((cells) =>
-      hasZones ? cells : cells.toSpliced(HEAD.indexOf('ZONE'), 1),
-    );
+    const errors = rows.flatMap(({ member, error }) => (error ? `${member}: ${error}` : []));
     const findings = [summary, ...verdict.findings].map((one) => ({
       ...one,
       memberIds: one.memberIds.map(formatId),
@@ -102,7 +113,7 @@ export const status = defineCommand({
     await writeResult(
       globals,
       { serves, members: rows, state, tolerance, wantedVoters, zones, findings },
-      [...alignedLines(table), ...findings.map((one) => `${findingText(one)}\n`)],
+      [...tableLines(rows), ...[...errors, ...findings.map(findingText)].flatMap(wrappedLines)],
     );
     return EXIT_CODES[summary.severity] ?? ExitCode.unhealthy;
   },
