@@ -37,6 +37,14 @@ export const MISTAKES: Record<string, Mistake> = {
     command: ROBUSTNESS,
     verdict: /VIOLATED linearization: Failure/,
   },
+  'early-reads': {
+    description: 'reads do not wait for the entries that a follower may have committed',
+    file: SERVER,
+    code: 'Math.max(this.commitIndex, this.announcedIndex)',
+    replacement: 'this.commitIndex',
+    command: [...ROBUSTNESS, '--rounds=3'],
+    verdict: /VIOLATED linearization: Failure/,
+  },
   'lost-events': {
     description: 'watches of a prefix miss deletions',
     file: SERVER,
@@ -69,6 +77,15 @@ export const MISTAKES: Record<string, Mistake> = {
     // The application does not own anything at every moment.
     command: ['recipes', ...Array<string>(3).fill('--fault=cut off an application')],
     verdict: /Illegal/,
+  },
+  'unfenced-writes': {
+    description: 'a transaction does not check the fencing token',
+    file: LIBRARY,
+    code: 'relation, comparison.createRevision)',
+    replacement: "'>', -1)",
+    // The application does not hold the lock at every moment.
+    command: ['recipes', ...Array<string>(5).fill('--fault=pause an application')],
+    verdict: /VIOLATED lock: Illegal/,
   },
   'once-twice': {
     description: '`once` does not record that its work is done',

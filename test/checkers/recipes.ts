@@ -11,6 +11,7 @@ import { buildGo, type Faults, pick, shuffled, Testbed } from './testbed.js';
 
 const APPLICATIONS = 3;
 const RECIPES = ['lock', 'semaphore', 'readWriteLock', 'election', 'once', 'counter'];
+const KINDS = ['acquire', 'release', 'fenced-write', 'complete', 'skip', 'add', 'get'];
 const TTL_MS = 5_000;
 /** Long enough for the leases of an application to expire, and for others to take over. */
 const OUTAGE_MS = 2 * TTL_MS;
@@ -74,6 +75,8 @@ export async function checkRecipes(only: string[] | undefined, parent: string): 
   const file = join(folder, 'history.json');
   writeFileSync(file, JSON.stringify(history));
   await run(checker, [file]);
+  const missing = KINDS.filter((kind) => !history.some((one) => one.kind === kind));
+  assert.deepEqual(missing, [], 'the history lacks these operations, so it proves too little');
   const counts = RECIPES.map(
     (recipe) => `${recipe} ${history.filter((one) => recipeOf(one) === recipe).length}`,
   );

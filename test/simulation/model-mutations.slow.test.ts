@@ -87,6 +87,16 @@ function leaderCommitting(indexOf: (raft: Raft) => LogIndex): Mutation['mutate']
   };
 }
 
+/** In this role, a member does not wait until its term and vote are on disk. */
+function notSavingVotes(role: Raft['role']): Mutation['mutate'] {
+  return (member) => {
+    const raft = raftOf(member);
+    override(raft.disk, 'untilHardStateSaved', (wait) => () => {
+      return raft.role === role ? null : wait();
+    });
+  };
+}
+
 function storedBy({ progress, disk }: Raft, voters: readonly MemberId[] = []): LogIndex {
   const storedAt = (id: MemberId) => progress.get(id)?.matchIndex ?? disk.savedIndex;
   return quorumReached({ voters, learners: [] }, storedAt);
@@ -123,10 +133,26 @@ testMutations([
     ),
   },
   {
-    name: 'commits announced entries of any term (FollowerOwnTerm, FollowerSameEntry)',
+    name: 'commits announced entries of any term (FollowerSameEntry)',
     violates: 'commit rule',
     profile: unfinishedTerms,
     mutate: followerCommitting((raft) => Math.min(raft.leaderSavedIndex, raft.disk.savedIndex)),
+  },
+  {
+    name: 'commits announced entries of an earlier term that match the leader (FollowerOwnTerm)',
+    violates: 'commit rule',
+    profile: unfinishedTerms,
+    mutate(member) {
+      const raft = raftOf(member);
+      override(member.peerHandler, 'appendEntries', (handle) => async (args) => {
+        const reply = await handle(args);
+        if (reply?.success && raft.currentTerm === args.term) {
+          const matching = args.prevLogIndex + args.entries.length;
+          raft.raiseCommitIndex(Math.min(matching, raft.leaderSavedIndex, raft.disk.savedIndex));
+        }
+        return reply;
+      });
+    },
   },
   {
     name: 'announces entries among five voters (AnnounceToMajority)',
@@ -206,9 +232,14 @@ testMutations([
     ),
   },
   {
-    name: 'sends a vote before it is on its disk (VoteOnDisk, OwnVoteOnDisk)',
+    name: 'sends a vote before it is on its disk (VoteOnDisk)',
     violates: 'durability',
-    mutate: (member) => (raftOf(member).disk.untilHardStateSaved = () => null),
+    mutate: notSavingVotes('follower'),
+  },
+  {
+    name: 'asks for votes before its own is on its disk (OwnVoteOnDisk)',
+    violates: 'durability',
+    mutate: notSavingVotes('candidate'),
   },
   {
     name: 'changes the members before it has committed in its term (CommitBeforeChange)',

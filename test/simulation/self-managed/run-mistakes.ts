@@ -170,7 +170,8 @@ async function makeMistakes(options: MistakesOptions): Promise<void> {
     if (!isServing || isAskedFor) return;
     const text = `${member.options.name} has served, and stops: ${message}`;
     // Nothing distinguishes a clone in the same environment from its original.
-    assertInvariant(made.includes('clone in production'), 'serving majority', text);
+    const isClone = made.includes('clone in production') && code === 'MEMBER_DATA_COPIED';
+    assertInvariant(isClone, 'serving majority', text);
     world.accept('a clone with the same --join has stopped a member');
   };
   world.isExpected = (replica, error) => {
