@@ -238,7 +238,7 @@ export class MemoryBudget {
       if (waiter.run && !waiter.hasRoom()) {
         passed.push(waiter);
       } else if (waiter.run) {
-        this.#waiters.charge(1);
+        this.#waiters.charge(waiter.owner.costFactor);
         this.#isBacklogFirst = !this.#isBacklogFirst;
         waiter.run();
       }

@@ -65,9 +65,7 @@ const STATUSES: Readonly<
   KV_AUTH_NOT_ENABLED: failedPrecondition(EtcdError.authNotEnabled),
   KV_AUTH_FAILED: invalidArgument(EtcdError.authFailed),
   // etcd defines no status for this error. In practice it sends the status below.
-  KV_AUTH_NO_PASSWORD_USER: unknown(
-    'auth: authentication failed, password was given for no password user',
-  ),
+  KV_AUTH_NO_PASSWORD_USER: unknown(EtcdError.noPasswordUser),
   KV_AUTH_PASSWORD_NOT_ALLOWED: failedPrecondition(
     'raftkv: a user that was created without a password cannot be given one; ' +
       'add another user with a password, and grant it the same roles',

@@ -1,7 +1,7 @@
 /* Connects commands to the cluster, and explains the errors of their calls. */
 import { text as readText } from 'node:stream/consumers';
 import type { ClusterClient } from '../client/cluster-client.js';
-import { ClientError, type ClientErrorCode, NOT_GRPC } from '../client/errors.js';
+import { CLIENT_PORT_HINT, ClientError, type ClientErrorCode, NOT_GRPC } from '../client/errors.js';
 import type { Answer, CallOptions } from '../client/types.js';
 import { asError, RaftkvError } from '../lib/errors.js';
 import { describeFileError } from '../lib/files.js';
@@ -197,11 +197,8 @@ export function writeResponse<Response extends object>(
   return writeOut(jsonLine(json ?? plainMessage(type, response, hasHexIds)));
 }
 
-/**
- * Matches the message of a failed login. Like etcdctl, we treat a failed login as a connection
- * error.
- */
-const LOGIN_FAILURE = /: authentication failed, /;
+/** Like etcdctl, we treat a failed login as a connection error. */
+const LOGIN_FAILURES = [EtcdError.authFailed, EtcdError.noPasswordUser];
 
 /** Advice to append to particular server errors. */
 const ADVICE: ReadonlyMap<string, string> = new Map([
@@ -226,7 +223,8 @@ export function explain(
   if (thrown instanceof TlsFileError) return badArguments(thrown.message);
   if (thrown instanceof ClientError) {
     const cannotConnect =
-      thrown.code === 'CLIENT_BAD_ENDPOINT' || LOGIN_FAILURE.test(thrown.message);
+      thrown.code === 'CLIENT_BAD_ENDPOINT' ||
+      LOGIN_FAILURES.some((text) => thrown.message.includes(text));
     const exitCode = cannotConnect ? ExitCode.badConnection : ExitCode.error;
     return new Failure(exitCode, explainCall(thrown, globals, unreachableAdvice));
   }
@@ -258,7 +256,7 @@ function explainCall(error: ClientError, globals: Globals | undefined, unreachab
         return `${message}; see --cert-dir, or --cacert, --cert and --key`;
       }
       // These messages already contain advice.
-      if (/--listen-client-urls|TLS/.test(message)) return message;
+      if (message.includes(CLIENT_PORT_HINT) || /TLS/.test(message)) return message;
       return `${message}; ${unreachableAdvice}`;
     case 'CLIENT_TIMEOUT':
       return report('; try `raftkv endpoint health`, or a longer --command-timeout');

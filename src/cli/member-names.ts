@@ -1,4 +1,4 @@
-import { formatId, hasStarted } from '../lib/ids.js';
+import { formatId, hasStarted, shownName } from '../lib/ids.js';
 import { ClusterService, type Member } from '../rpc/generated/etcdserverpb.js';
 import type { Invocation } from './command.js';
 import { send } from './connect.js';
@@ -28,7 +28,7 @@ export function findMemberId(members: readonly Listed[], text: string): bigint |
 
 export function unknownMember(members: readonly Listed[], text: string): Failure {
   const names = members
-    .map(({ ID, name }) => name || formatId(ID))
+    .map(({ ID, name }) => shownName({ id: ID, name }))
     .sort()
     .join(', ');
   return badArguments(`no member has the name or ID "${text}"; the members are ${names}`);

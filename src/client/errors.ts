@@ -184,6 +184,9 @@ export function ignoreReason(reason: ClientErrorReason) {
 export const CLIENT_PORT_HINT =
   "endpoints must be a member's --listen-client-urls (port 2379 by default)";
 
+/** Part of the message of a CLIENT_UNREACHABLE error, if the endpoint answers without HTTP/2. */
+export const NOT_GRPC = 'this port does not serve gRPC';
+
 /**
  * Matches the error message of a gRPC server that does not offer etcd's services, for example when
  * a client connects to the peer port of a member.
@@ -242,6 +245,3 @@ function classify(status: number, text: string): ClientErrorCode {
       return 'CLIENT_REJECTED';
   }
 }
-
-/** Part of the message of a CLIENT_UNREACHABLE error, if the endpoint answers without HTTP/2. */
-export const NOT_GRPC = 'this port does not serve gRPC';

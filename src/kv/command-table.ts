@@ -37,15 +37,15 @@ interface CommandDescription {
   /** Whether the command changes the member list, the cluster settings or the timeline. */
   readonly changesMembers: boolean;
   /**
-   * Whether the command could remove one of the leases in `ids`. The leader does not renew such a
-   * lease while the command is in its log but not applied.
+   * Whether a renewal of one of the leases in `ids` must wait until the command is applied, because
+   * the command could remove that lease.
    */
   readonly mayEndLease: boolean | ((request: Buffer, ids: ReadonlySet<bigint>) => boolean);
   /** Whether the command changes users or roles, or enables or disables authentication. */
   readonly changesAuth: boolean | ((request: Buffer) => boolean);
   /**
-   * The lane of admission control (docs/design/overload.md). A deletion or a transaction from a
-   * client gets its lane from its content instead; see `laneOf`.
+   * The lane of admission control (docs/design/overload.md). If the proposer receives the decoded
+   * put, deletion or transaction, its content decides instead; see `laneOf`.
    */
   readonly lane: 'writes' | 'urgentWrites';
 }
@@ -263,7 +263,7 @@ export function capabilityRefusal(kind: CommandKind, commandVersion: number): Kv
   );
 }
 
-/** Whether the command in the log entry `payload` could remove one of the leases in `ids`. */
+/** Whether a renewal of one of the leases in `ids` must wait for the log entry `payload`. */
 export function mayEndLease(payload: Buffer, ids: ReadonlySet<bigint>): boolean {
   return evaluate(COMMANDS[readKind(payload) as CommandKind]?.mayEndLease, payload, ids);
 }

@@ -21,7 +21,6 @@ import { MemberMonitor } from './monitor.js';
 import type { LifecyclePorts, Site } from './ports.js';
 import { markFlagAsUsed, repairIfDue, type RepairTrigger } from './repair.js';
 import { setDataAside } from './set-aside.js';
-import { awaitInitialMembers, checkBeforeStart } from './start-checks.js';
 import { survey } from './survey.js';
 import { SURVEY_BACKOFF } from './survey-pacing.js';
 
@@ -259,7 +258,7 @@ export class Lifecycle<Served> {
       ...host.ports,
       onPeers: (peers) => monitor.setListed(peers),
       onFailure: (error) => failed.abort(error),
-      beforeBootstrap: () => awaitInitialMembers(monitor),
+      beforeBootstrap: () => monitor.surveys.awaitInitialMembers(),
       beforeStart: async (loaded) => {
         if (settings.forceNewCluster) await markFlagAsUsed(site.disk);
         monitor = new MemberMonitor(loaded, {
@@ -271,7 +270,7 @@ export class Lifecycle<Served> {
           signal: stopped.signal,
         });
         await host.attach(loaded, monitor.handshake);
-        await checkBeforeStart(monitor, signal);
+        await monitor.surveys.beforeStart(signal);
         signal.throwIfAborted();
         monitor.setListed();
         if (settings.initialCorruptCheck && !loaded.isDamaged) {

@@ -63,6 +63,7 @@ export const EtcdError = {
   userNotFound: 'etcdserver: user name not found',
   roleNotFound: 'etcdserver: role name not found',
   authFailed: 'etcdserver: authentication failed, invalid user ID or password',
+  noPasswordUser: 'auth: authentication failed, password was given for no password user',
   noSpace: 'etcdserver: mvcc: database space exceeded',
   noRootRole: 'etcdserver: root user does not have root role',
   noRootUser: 'etcdserver: root user does not exist',

@@ -5,6 +5,7 @@ import { hostname, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { type EmbeddedNode, startNode } from '../../src/index.js';
+import { VERSION } from '../../src/lib/version.js';
 import { assertMode } from '../systems.js';
 import { until } from '../until.js';
 import { command, type Surroundings } from './in-process.js';
@@ -259,7 +260,10 @@ test('status names the members', async () => {
 test('status fits the terminal, and leaves out the least useful columns', async () => {
   for (const [COLUMNS, head] of [
     ['80', /^MEMBER +ENDPOINT +ROLE +TERM +INDEX +LAG +DB SIZE +VERSION\n/],
-    ['30', /^MEMBER +ROLE +LAG +VERSION\n/],
+    [
+      String('MEMBER  leader  LAG  '.length + Math.max('VERSION'.length, VERSION.length)),
+      /^MEMBER +ROLE +LAG +VERSION\n/,
+    ],
   ] as const) {
     const { stdout } = await command(['status'], { environment: { ...environment, COLUMNS } });
     assert.match(stdout, head);

@@ -14,7 +14,7 @@ import {
 import { patch, release, versionsAt } from './releases.js';
 
 const NEXT = COMMAND_VERSION + 1;
-const LATER = '0.99.7';
+const LATER = '99.0.7';
 let cluster: Cluster;
 
 after(() => cluster.destroy());

@@ -27,7 +27,7 @@ scenario(
     await survivor.logs(/raftkv repair/);
     await assert.rejects(callOnce(survivor.clientPort, methods.range, { key: 'kept' }, 500));
     const { stdout } = await raftkv(['status', `--endpoints=127.0.0.1:${survivor.clientPort}`]);
-    assert.match(stdout, /^r2 .*waiting to join a cluster: cluster \w+ has no leader/m);
+    assert.match(stdout, /^r2: .*waiting to join a cluster: cluster \w+ has no leader/m);
 
     const repair = await raftkv([
       'repair',

@@ -1,6 +1,7 @@
 import { cpSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { stringify } from 'yaml';
+import { VERSION } from '../../src/lib/version.js';
 import { PROJECT, workFolder } from '../clients/programs.js';
 
 /**
@@ -12,7 +13,7 @@ export function writeUmbrella(values: object): string {
   cpSync(join(PROJECT, 'config/helm'), join(folder, 'charts/raftkv'), { recursive: true });
   const dependencies = ['locks', 'appConfig', 'unused'].map((alias) => ({
     name: 'raftkv',
-    version: '*',
+    version: VERSION,
     alias,
     condition: `${alias}.enabled`,
   }));

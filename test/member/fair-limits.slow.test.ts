@@ -58,11 +58,16 @@ function putsOf(member: Member, user: string | null, count: number): string[] {
   return outcomes;
 }
 
-test('unauthenticated callers get a small part of the pending writes', async (t) => {
+test('unauthenticated callers get a quarter of the pending writes of a user', async (t) => {
   const { member } = await (await memberHome(t, [1n, 2n, 3n])).start();
-  const refused = putsOf(member, null, 40);
-  await until('most of the limit stays free', () => refused.length > 0);
+  const refused = putsOf(member, null, 80);
+  await until('some are refused', () => refused.length > 0);
   assert.equal(refused[0], 'MEMBER_TOO_MANY_REQUESTS');
+
+  const { member: other } = await (await memberHome(t, [1n, 2n, 3n])).start();
+  const ofUser = putsOf(other, 'bob', 3 * 80);
+  await settle();
+  assert.ok(!ofUser.includes('MEMBER_TOO_MANY_REQUESTS'), 'a user may send three times as many');
 });
 
 test('the writes of one user leave room in the log of the leader for another user', async (t) => {

@@ -7,7 +7,7 @@ import { initialClusterText } from '../../config/initial-cluster.js';
 import { urls, voterCount } from '../../config/option.js';
 import { toUrls } from '../../config/urls.js';
 import { asError } from '../../lib/errors.js';
-import { formatId, hasStarted } from '../../lib/ids.js';
+import { formatId, hasStarted, shownName } from '../../lib/ids.js';
 import { counted } from '../../member/status/checks.js';
 import { notStoring } from '../../member/status/verdict.js';
 import {
@@ -75,7 +75,7 @@ export function joiningSettings(
 ): Record<string, string> {
   const named = members.map((other) => ({
     ...other,
-    name: other.ID === ID ? name : other.name || formatId(other.ID),
+    name: other.ID === ID ? name : shownName({ id: other.ID, name: other.name }),
   }));
   return {
     RAFTKV_NAME: name,

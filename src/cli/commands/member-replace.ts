@@ -62,13 +62,13 @@ export function planReplacement(
   if (taken !== undefined) {
     reject(`member ${shownName(taken)} already has the name ${name} or one of the URLs ${urls}`);
   }
-  if (joined?.name && joined.name !== name) {
+  if (joined && hasStarted(joined) && joined.name !== name) {
     reject(`the member at ${urls} has the name ${joined.name}, not ${name}`);
   }
   const steps: ('remove' | 'add' | 'start' | 'promote')[] = [];
   if (failed) steps.push('remove');
   if (!joined) steps.push('add');
-  if (!joined?.name) steps.push('start');
+  if (!joined || !hasStarted(joined)) steps.push('start');
   if (!joined || joined.isLearner) steps.push('promote');
   return { steps, joined };
 }

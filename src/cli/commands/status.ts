@@ -73,7 +73,7 @@ const COLUMNS: Readonly<Record<string, (row: Row) => string>> = {
   VERSION: ifAnswering(({ version }) => version),
 };
 
-/** The columns that a narrow terminal may lack, starting with the most useful one. */
+/** The optional columns, most useful first. Each is shown if it still fits. */
 const OPTIONAL_COLUMNS = ['ZONE', 'LAG', 'VERSION', 'ENDPOINT', 'DB SIZE', 'TERM', 'INDEX', 'ID'];
 
 /** Formats the table with the columns that fit the terminal. */
@@ -113,7 +113,7 @@ export const status = defineCommand({
     await writeResult(
       globals,
       { serves, members: rows, state, tolerance, wantedVoters, zones, findings },
-      [...tableLines(rows), ...[...errors, ...findings.map(findingText)].flatMap(wrappedLines)],
+      [...tableLines(rows), ...[...findings.map(findingText), ...errors].flatMap(wrappedLines)],
     );
     return EXIT_CODES[summary.severity] ?? ExitCode.unhealthy;
   },
