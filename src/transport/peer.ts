@@ -266,6 +266,7 @@ export class Peer {
     let unexpected = 0;
     while (!signal.aborted) {
       const url = this.urls[failures % this.urls.length] as string;
+      const wasDown = this.isDown;
       line.isConnecting = true;
       try {
         await this.#connect(line, url);
@@ -278,7 +279,9 @@ export class Peer {
         // unreachable. A rejection shows that the peer is running, so reset the count.
         if (thrown instanceof RejectedError) {
           unexpected = 0;
-          this.#stoppedAt = -Infinity;
+          // A stopping process rejects connections too. Only a port that was closed in between
+          // shows that the peer has restarted.
+          if (wasDown) this.#stoppedAt = -Infinity;
         }
         unexpected = this.#mayBeAbsent ? 0 : unexpected + 1;
         if (!signal.aborted) this.#onUnconnected(url, asError(thrown), unexpected);

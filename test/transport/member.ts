@@ -133,6 +133,11 @@ export class TestMember {
     return server.addresses[0] as string;
   }
 
+  /** From now on, the port rejects all callers. */
+  forgetPeers(): void {
+    this.#knowledge = {};
+  }
+
   async stop(): Promise<void> {
     this.transport.close();
     await this.#server?.close();

@@ -101,6 +101,25 @@ test('rejects a caller of another cluster, one that looks for another member, an
   assert.deepEqual(peer.handler.asked, []);
 });
 
+test('a stopping peer may reject connections, but a restarted one causes a warning', async (t) => {
+  const { me, peer, url } = await pair(t);
+  assert.ok(await me.transport.readIndex(PEER, sampleArgs(ME).readIndex));
+  await peer.transport.announceStop(60_000);
+  const failures = () => me.lines.filter(({ message }) => message === 'failed to connect to peer');
+  const warnings = () => me.lines.filter(({ level }) => level === 'warn');
+
+  // The process closes its connections before its port, and rejects new ones in between.
+  peer.forgetPeers();
+  peer.transport.close();
+  await until('a connection is rejected', () => failures().length > 0);
+  await peer.stop();
+  await until('the port is closed', () => me.reasons.join().includes('ECONNREFUSED'));
+  assert.deepEqual(warnings(), []);
+
+  await new TestMember(t, PEER).listen({ listenUrls: [url] });
+  await until('the rejection is reported', () => warnings().length > 0);
+});
+
 test('rejects a caller that has the id of the member itself', async (t) => {
   const peer = new TestMember(t, PEER);
   const caller = new TestMember(t, PEER);
