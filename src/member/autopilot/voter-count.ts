@@ -10,8 +10,8 @@ import type { VoterSettings } from './wanted-voters.js';
  * There is one exception. If the cluster has at least three voters, and their number differs from
  * `--voters` by more than one, the other members probably use a different value. The current number
  * of voters is then kept. The exception requires three voters, because a smaller cluster may simply
- * have lost replicas. It ignores a difference of one, because that also occurs after an operator has
- * added or removed a voter.
+ * have lost replicas. It ignores a difference of one, because that also occurs after an operator
+ * has added or removed a voter.
  */
 export function currentVoterSettings({
   kv,

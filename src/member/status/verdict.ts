@@ -1,7 +1,7 @@
 /*
  * Judges the health of a cluster from the status of all its members, for example for
- * `raftkv status`, the console and `/can-stop`. The metrics and the other probes do not wait for all
- * members. They use `StatusReporter.findings` and the leader's health check instead.
+ * `raftkv status`, the console and `/can-stop`. The metrics and the other probes do not wait for
+ * all members. They use `StatusReporter.findings` and the leader's health check instead.
  */
 import { isVoter } from '../../kv/members.js';
 import { groupBy } from '../../lib/group-by.js';

@@ -1,4 +1,5 @@
 import { RaftkvError } from '../../../src/lib/errors.js';
+import { isSupersededError } from '../../../src/lifecycle/decision.js';
 import type { Member } from '../../../src/member/member.js';
 import type { SeededRandom } from '../../../src/testing/simulation/random.js';
 import type { VolumeImage } from '../../../src/testing/simulation/volume.js';
@@ -153,7 +154,8 @@ async function makeMistakes(options: MistakesOptions): Promise<void> {
   const world: World = new World(own, drawMistakesProfile);
   const { profile, random, scheduler } = world;
   const ledger = new Ledger(world);
-  const checkStop = (member: Member, { code, message }: RaftkvError): void => {
+  const checkStop = (member: Member, error: RaftkvError): void => {
+    const { code, message } = error;
     const isAskedFor = ['MEMBER_STOPPED', 'MEMBER_REPLACED'].includes(code);
     // A server opens its ports for clients when its member has published its incarnation.
     const isServing = member.consensus.isVoter && member.isPublished && ledger.hasServed(member);
@@ -170,8 +172,8 @@ async function makeMistakes(options: MistakesOptions): Promise<void> {
     if (!isServing || isAskedFor) return;
     const text = `${member.options.name} has served, and stops: ${message}`;
     // Nothing distinguishes a clone in the same environment from its original.
-    const isClone = made.includes('clone in production') && code === 'MEMBER_DATA_COPIED';
-    assertInvariant(isClone, 'serving majority', text);
+    const isConflict = isSupersededError(error) || code === 'RAFT_DIVERGED';
+    assertInvariant(made.includes('clone in production') && isConflict, 'serving majority', text);
     world.accept('a clone with the same --join has stopped a member');
   };
   world.isExpected = (replica, error) => {
