@@ -131,7 +131,7 @@ export function formatRows({ format }: Globals, head: Row, rows: readonly Row[])
 
 /** The width of the terminal, or of the variable COLUMNS. Undefined if there is neither. */
 export function terminalColumns(): number | undefined {
-  return Number(process.env['COLUMNS']) || process.stdout.columns || undefined;
+  return [Number(process.env['COLUMNS']), process.stdout.columns].find((width) => width > 0);
 }
 
 /**

@@ -71,6 +71,8 @@ export async function prepareMember(
   const audit = await openAudit(config, logger);
   resources.add(() => audit?.close());
   let attached: { readonly member: Member; readonly handshake: Handshake };
+  /** A member that closes its peer port loses its peers, which is no reason to warn. */
+  let isClosing = false;
   const transport = new GrpcTransport({
     memberId: identity.memberId,
     logger: logger.child(TRANSPORT),
@@ -81,7 +83,7 @@ export async function prepareMember(
     get handshake() {
       return attached.handshake;
     },
-    mayBeAbsent: (id) => mayBeAbsent(attached.member, id),
+    mayBeAbsent: (id) => isClosing || mayBeAbsent(attached.member, id),
   });
   resources.add(() => transport.close());
 
@@ -115,6 +117,7 @@ export async function prepareMember(
       });
       resources.add(() => peerServer.close());
       resources.add(async () => {
+        isClosing = true;
         if (!signals.failed.aborted) await transport.announceStop(config.electionTimeoutMs / 2);
       });
       const parts = {

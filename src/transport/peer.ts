@@ -95,6 +95,8 @@ export class Peer {
   readonly #logger: Logger;
   readonly #limitedLog: LimitedLog;
   #stoppedAt = -Infinity;
+  /** Identifies the process of the peer that has connected most recently. */
+  #incarnationId: bigint | undefined;
 
   /**
    * @param urls the URLs at which the peer listens. The list is empty if this member lags behind
@@ -181,7 +183,7 @@ export class Peer {
   }
 
   /** Called when both ends have introduced themselves. */
-  #begin(stream: PeerStream, { version }: Introduction): void {
+  #begin(stream: PeerStream, { version, incarnation }: Introduction): void {
     stream.begin(this);
     // Warn if the peer runs a different version than this member. Mixed versions are normal during
     // an upgrade, but should not last long.
@@ -189,10 +191,10 @@ export class Peer {
       this.#logger.warn({ version }, 'a peer runs another version');
     }
     this.meter.version = version;
-    if (!this.meter.isActive) {
-      this.#logger.info({}, 'peer is reachable');
-      this.#stoppedAt = -Infinity;
-    }
+    if (!this.meter.isActive) this.#logger.info({}, 'peer is reachable');
+    // A process that has announced its stop can still connect again before it exits.
+    if (incarnation?.id !== this.#incarnationId) this.#stoppedAt = -Infinity;
+    this.#incarnationId = incarnation?.id;
     this.meter.isActive = true;
     this.#changed.notifyAll();
   }

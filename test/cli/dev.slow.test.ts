@@ -107,3 +107,12 @@ test('stops its members after an error', { skip }, async () => {
   await new Promise((resolve, reject) => free.once('listening', resolve).once('error', reject));
   await new Promise((resolve) => free.close(resolve));
 });
+
+test('stops a member that was paused', { skip }, async () => {
+  const cluster = dev(['--members=1', '--fresh']);
+  const [pid] = await ready(cluster);
+  process.kill(pid!, 'SIGSTOP');
+  cluster.signal('SIGTERM');
+  await cluster.said(/stopped; data is kept/);
+  assert.equal(await cluster.ended, 0);
+});

@@ -120,6 +120,21 @@ test('a stopping peer may reject connections, but a restarted one causes a warni
   await until('the rejection is reported', () => warnings().length > 0);
 });
 
+test('a stopping peer that connects once more causes no warning', async (t) => {
+  const { me, peer } = await pair(t);
+  assert.ok(await me.transport.readIndex(PEER, sampleArgs(ME).readIndex));
+  await peer.transport.announceStop(60_000);
+  const count = (text: string) => me.lines.filter(({ message }) => message === text).length;
+  peer.transport.close();
+  await until('it has connected again', () => count('peer is reachable') === 2);
+  await peer.stop();
+  await until('it is gone', () => count('peer is unreachable') === 2);
+  assert.deepEqual(
+    me.lines.filter(({ level }) => level === 'warn'),
+    [],
+  );
+});
+
 test('rejects a caller that has the id of the member itself', async (t) => {
   const peer = new TestMember(t, PEER);
   const caller = new TestMember(t, PEER);

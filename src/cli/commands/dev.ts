@@ -251,7 +251,11 @@ export const dev = defineCommand({
       );
     } finally {
       // Always stop the members, even if the terminal was closed and stdout fails.
-      for (const { server } of children) server.kill('SIGTERM');
+      for (const { server } of children) {
+        server.kill('SIGTERM');
+        // A member that the user has paused would otherwise never end.
+        if (process.platform !== 'win32') server.kill('SIGCONT');
+      }
       await Promise.all(children.map(({ ended }) => ended));
     }
     await writeLine(`stopped; data is kept in ${relative('', directory)}`);

@@ -84,7 +84,9 @@ function tableLines(rows: readonly Row[]): string[] {
     return alignedLines([columns.map(([title]) => title), ...cells]);
   };
   const fits = (line: string) => line.trimEnd().length <= (terminalColumns() ?? Infinity);
-  const titles = ['MEMBER', 'ROLE'];
+  // A replica that has lost its disk is listed twice for a while, under the same name.
+  const hasNamesakes = new Set(rows.map(({ member }) => member)).size < rows.length;
+  const titles = hasNamesakes ? ['MEMBER', 'ID', 'ROLE'] : ['MEMBER', 'ROLE'];
   for (const title of OPTIONAL_COLUMNS) {
     if (title === 'ZONE' && rows.every(({ zone }) => zone === '')) continue;
     if (linesWith([...titles, title]).every(fits)) titles.push(title);
