@@ -159,15 +159,31 @@ export class Ledger {
       const missing = acknowledged
         .filter((write) => write.environment === environment && !write.isSuperseded)
         .filter(({ key }) => !one.keys.includes(key));
-      const lost = missing.find(({ by }) => !ancestors.includes(by!.identity.timeline.id));
-      assertInvariant(!lost, 'no silent loss', `${name} lacks ${lost?.key} and is healthy`);
-      if (missing.length > 0) world.accept('a repair has set writes aside');
+      for (const write of missing) {
+        if (ancestors.includes(write.by!.identity.timeline.id)) {
+          world.accept('a repair has set writes aside');
+        } else {
+          const problem = `${name} lacks ${write.key} and is healthy`;
+          assertInvariant(this.#isReplacedByClone(write), 'no silent loss', problem);
+          world.accept('a clone has replaced the only voter');
+        }
+      }
     }
     const stored = this.#onDisks(() => DATABASES);
     const kept = [...this.#spared, ...this.#acknowledged().map(({ key }) => key)];
     const deleted = kept.find((key) => !stored.has(key));
     assertInvariant(!deleted, 'no deleted data', `${deleted} is on no disk any more`);
     world.count(healthy.length > 0 ? 'end: healthy' : 'end: a problem is reported');
+  }
+
+  /** Whether the only voter has acknowledged the write, and its clone now serves instead. */
+  #isReplacedByClone({ by, replica, environment }: Write): boolean {
+    const isClone = (other: Replica) =>
+      other !== replica &&
+      other.environment === environment &&
+      other.serving?.memberId === by!.memberId;
+    const { isVoter, otherVoters } = by!.consensus;
+    return isVoter && otherVoters.length === 0 && this.world.replicas.some(isClone);
   }
 
   async #readIfHealthy(replica: Replica) {

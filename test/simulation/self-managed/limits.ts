@@ -8,6 +8,8 @@ export const LIMITS = {
     'Groups of replicas that cannot discover each other bootstrap separate clusters.',
   'a clone with the same --join has stopped a member':
     'One of the two stops when the original returns.',
+  'a clone has replaced the only voter':
+    'If the original was the only voter, its writes since the copy can remain only in `set-aside/`.',
   'a clone has reached production after adding members':
     'While the original is down, even a clone with a different `--join` is accepted',
   'an outdated disk has served':
