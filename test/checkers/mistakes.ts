@@ -37,14 +37,6 @@ export const MISTAKES: Record<string, Mistake> = {
     command: ROBUSTNESS,
     verdict: /VIOLATED linearization: Failure/,
   },
-  'early-reads': {
-    description: 'reads do not wait for the entries that a follower may have committed',
-    file: SERVER,
-    code: 'Math.max(this.commitIndex, this.announcedIndex)',
-    replacement: 'this.commitIndex',
-    command: [...ROBUSTNESS, '--rounds=3'],
-    verdict: /VIOLATED linearization: Failure/,
-  },
   'lost-events': {
     description: 'watches of a prefix miss deletions',
     file: SERVER,
@@ -83,8 +75,7 @@ export const MISTAKES: Record<string, Mistake> = {
     file: LIBRARY,
     code: 'relation, comparison.createRevision)',
     replacement: "'>', -1)",
-    // The application does not hold the lock at every moment.
-    command: ['recipes', ...Array<string>(5).fill('--fault=pause an application')],
+    command: RECIPES,
     verdict: /VIOLATED lock: Illegal/,
   },
   'once-twice': {

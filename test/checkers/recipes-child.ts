@@ -113,10 +113,17 @@ async function writeFenced({ key, token }: library.Lock, client: number): Promis
   if (succeeded) record({ ...ended(begun, 'fenced-write'), token });
 }
 
+let earlierLock: library.Lock | undefined;
+
 async function useLock(client: number): Promise<void> {
   const begun = begin('lock', client);
-  const work = (lock: library.Lock) => own(begun, lock, 1, () => writeFenced(lock, client));
-  await c.withLock('lock', work, lockOptions());
+  const write = async (lock: library.Lock) => {
+    await writeFenced(lock, client);
+    // This write has an outdated token, so it must fail.
+    if (earlierLock) await writeFenced(earlierLock, client);
+    earlierLock = lock;
+  };
+  await c.withLock('lock', (lock) => own(begun, lock, 1, () => write(lock)), lockOptions());
 }
 
 async function useSemaphore(client: number): Promise<void> {
