@@ -140,6 +140,7 @@ export function terminalColumns(): number | undefined {
  */
 export function wrappedLines(text: string): string[] {
   const width = terminalColumns() ?? Infinity;
+  if (text.length <= width) return [`${text}\n`];
   const [first = '', ...words] = text.match(/(?:`[^`]*`|\S)+/g) ?? [];
   const lines: string[] = [];
   let line = first;
