@@ -22,6 +22,8 @@ export interface Tuning {
   readonly cacheBytes?: number;
   /** See MIN_FREED_BYTES. */
   readonly minFreedLogBytes?: number;
+  /** See MANIFEST_GROWTH_BYTES. */
+  readonly manifestGrowthBytes?: number;
   /** See APPLY_STEP_KEYS. */
   readonly applyStepKeys?: number;
   /** See COMPACTION_STEP_KEYS. */

@@ -244,6 +244,7 @@ export function wire(
       // Reclaiming space is a separate task, because the steps above must not wait for it.
       runMaintenance(context, applier, async () => {
         if (await reclaimer.reclaim()) await diskSpace.measure();
+        await reclaimer.limitManifest();
       }),
       peerClient
         ? identity.connectToPeers(peerClient, environment.beforeBootstrap)

@@ -81,9 +81,23 @@ export interface Database {
   compact(range: ScanRange): Promise<void>;
   /** An estimate of the temporary disk space that `writeTables` or `compact` would need now. */
   bytesToCompact(): number;
+  /** The size of LevelDB's MANIFEST, which grows with each merge until the database is reopened. */
+  manifestBytes(): Promise<number>;
+  /**
+   * Closes and opens the database. Meanwhile, reads continue and writes wait. The call must not
+   * overlap with `writeTables`, `sizeOf`, `compact` or `bytesToCompact`. If it rejects, all later
+   * writes fail.
+   */
+  reopen(): Promise<ReopenOutcome>;
   /** Waits for writes in flight. Also closes open views. */
   close(): Promise<void>;
 }
+
+/**
+ * `postponed` means that a view is open. An error says why the database could not be prepared for
+ * reopening. In both cases, the database has stayed open and can still be used.
+ */
+export type ReopenOutcome = 'reopened' | 'postponed' | Error;
 
 export interface DatabaseView {
   /** Like Database.get, but reads the data as they were when the view was taken. */

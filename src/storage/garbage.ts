@@ -2,6 +2,7 @@ import type { Logger } from '../lib/logger.js';
 import { StorageError } from '../raft/errors.js';
 import { DATABASES, KV_DATABASES, kvDatabase, RAFT_DATABASES } from './disk.js';
 import { LevelDisk, openDataDirectory } from './leveldb/level-disk.js';
+import { removeLinkedCopy } from './leveldb/linked-copy.js';
 import { removeObsoleteFiles } from './leveldb/manifest.js';
 import { RaftStoreOnDisk } from './raft-store.js';
 
@@ -29,6 +30,7 @@ export async function removeGarbage(
   }
   if (directory === null) return false;
   try {
+    for (const name of KV_DATABASES) await removeLinkedCopy(disk.describeLocation(name));
     for (const name of DATABASES) await removeObsoleteFiles(disk.describeLocation(name));
     const hasTwoKeySpaces = await allExist(disk, KV_DATABASES);
     if (!hasTwoKeySpaces && !(await allExist(disk, RAFT_DATABASES))) return true;

@@ -7,6 +7,7 @@ import {
   type DatabaseView,
   type Disk,
   PART_BYTES,
+  type ReopenOutcome,
 } from './disk.js';
 import { DamageError } from './errors.js';
 
@@ -207,6 +208,16 @@ export class KvStoreOnDisk extends KvReader<Database> implements KvStore {
   /** See Database.bytesToCompact. */
   bytesToCompact(): number {
     return this.source.bytesToCompact();
+  }
+
+  /** See Database.manifestBytes. */
+  manifestBytes(): Promise<number> {
+    return this.source.manifestBytes();
+  }
+
+  /** See Database.reopen. */
+  reopen(): Promise<ReopenOutcome> {
+    return this.source.reopen();
   }
 
   /**

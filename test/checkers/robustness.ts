@@ -3,6 +3,8 @@ import { mkdtempSync } from 'node:fs';
 import { join } from 'node:path';
 import { Running } from '../cli/processes.js';
 import { eventually } from '../clients/programs.js';
+import { callOnce } from '../cluster/harness.js';
+import { methods } from '../wire/etcd-messages.js';
 import { buildGo, metricsOf, shuffled, Testbed, type TestbedOptions } from './testbed.js';
 
 /** The workloads of go/robustness/main.go. */
@@ -64,6 +66,10 @@ async function runSuite(testbed: Testbed, program: string[], faults: string[]): 
     assert.ok(suite.isRunning, suite.output);
   };
   await progress();
+  // This also makes each member reopen its key space while it serves the traffic.
+  await Promise.all(
+    cluster.members.map(({ clientPort }) => callOnce(clientPort, methods.defragment, {})),
+  );
   for (const fault of faults) {
     console.log(`  ${fault}`);
     await testbed.faults[fault]!();

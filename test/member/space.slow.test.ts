@@ -1,10 +1,15 @@
 import assert from 'node:assert/strict';
+import { readdirSync } from 'node:fs';
+import fs from 'node:fs/promises';
+import { syncBuiltinESMExports } from 'node:module';
+import { join } from 'node:path';
 import { test } from 'node:test';
 import type { Backup } from '../../src/backup/format/writer.js';
 import { CommandKind } from '../../src/kv/commands.js';
 import { MAINTENANCE_POLL_MS } from '../../src/member/maintenance/periodic.js';
 import { Member } from '../../src/member/member.js';
 import { CompactionRequest, DeleteRangeRequest } from '../../src/rpc/generated/etcdserverpb.js';
+import { type LogLine, recordingLogger } from '../lib/recording-logger.js';
 import { until } from '../until.js';
 import { LONG_MS, put, startLeader, write } from './support.js';
 
@@ -112,4 +117,39 @@ test('a backup is ended when it keeps compacted history on a disk that is almost
     code: 'MEMBER_BACKUP_EXPIRED',
     message: /the disk is almost full/,
   });
+});
+
+test('a running member replaces a MANIFEST that has grown, but not during a backup', async (t) => {
+  const tuning = { manifestGrowthBytes: 150 };
+  const { member, home, clock, failures } = await startLeader(t, { tuning });
+  const files = () => readdirSync(join(home.path, 'kv-0'));
+  const backup = await member.openBackup();
+  const manifest = files().find((name) => name.startsWith('MANIFEST'))!;
+  await fill(member, 40, (count) => `key-${count}`);
+  const hash = await member.maintenance.hashKV(0);
+  await clock.sleep(12 * MAINTENANCE_POLL_MS);
+  assert.ok(files().includes(manifest));
+  await readToEnd(backup);
+  await until('the MANIFEST is replaced', () => !files().includes(manifest));
+  assert.deepEqual(await member.maintenance.hashKV(0), hash);
+  assert.deepEqual(failures, []);
+});
+
+test('a member that cannot shrink its MANIFEST warns, and keeps serving', async (t) => {
+  const lines: LogLine[] = [];
+  const logger = recordingLogger(lines);
+  const tuning = { manifestGrowthBytes: 150 };
+  const { member, failures } = await startLeader(t, { tuning }, { logger });
+  t.mock.method(fs, 'link', () => Promise.reject(new Error('EPERM: operation not permitted')));
+  syncBuiltinESMExports();
+  t.after(() => {
+    t.mock.restoreAll();
+    syncBuiltinESMExports();
+  });
+  await fill(member, 40, (count) => `key-${count}`);
+  const warning = () => lines.find(({ message }) => message.startsWith('failed to shrink'));
+  await until('the member warns', () => warning() !== undefined);
+  assert.match(String(warning()!.fields['err']), /EPERM/);
+  await fill(member, 1);
+  assert.deepEqual(failures, []);
 });

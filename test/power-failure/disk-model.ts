@@ -101,6 +101,12 @@ export class DiskModel {
         assert.equal(dirname(change.to), dirname(path), `${path} moves to another directory`);
         directory.change(step, { [name]: null, [basename(change.to)]: found });
         break;
+      case 'link': {
+        const target = this.#find(dirname(change.to));
+        assert.ok(target instanceof Directory, `the directory of ${change.to} was never created`);
+        target.change(step, { [basename(change.to)]: found });
+        break;
+      }
       case 'remove':
         this.#removed.set(path, step);
         directory.change(step, { [name]: null });
@@ -161,7 +167,7 @@ export function writeImage(target: string, image: Image): void {
 
 /** @param names changed last in a synced directory */
 function describeNames(names: string[]): string {
-  if (names.some((name) => /^(\d{6}|CURRENT|LOG|MANIFEST)/.test(name))) {
+  if (names.some((name) => /^(\d{6}|CURRENT|LOG|MANIFEST|linked-copy)/.test(name))) {
     return 'names in a database';
   }
   if (names[0]!.endsWith('.meta.part')) return 'name of *.meta';

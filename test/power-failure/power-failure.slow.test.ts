@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join, relative } from 'node:path';
 import { after, before, test } from 'node:test';
 import { SeededRandom } from '../../src/testing/simulation/random.js';
-import { everythingWritten, writeImage } from './disk-model.js';
+import { corners, everythingWritten, writeImage } from './disk-model.js';
 import { type RecordedLife, recordLife, whyNoRecording } from './recording.js';
 import {
   cutAllAtOnce,
@@ -14,6 +14,7 @@ import {
   Replay,
   syncPlacesIn,
 } from './replay.js';
+import type { Step } from './trace.js';
 
 /*
  * Power cuts, and whether members keep their promises after them.
@@ -77,6 +78,23 @@ test(
     }
   },
 );
+
+test('a member survives a power cut at each step of reopening its key space', options, async () => {
+  const isOnCopy = (step: Step) => 'path' in step && step.path.includes('linked-copy');
+  const recording = life.recordings.find(({ steps }) => steps.some(isOnCopy));
+  assert.ok(recording, 'no member has reopened its key space');
+  const [first, last] = [
+    recording.steps.findIndex(isOnCopy),
+    recording.steps.findLastIndex(isOnCopy),
+  ];
+  const replay = new Replay(recording);
+  while (replay.at <= last) {
+    replay.step();
+    if (replay.at < first) continue;
+    for (const cut of corners)
+      assert.equal(await replay.restart(replay.disk.imageAfter(cut)), null);
+  }
+});
 
 test('omitting the syncs at any one place lets a power cut break a promise', options, async (t) => {
   const places = [...syncPlacesIn(life.recordings)].filter((place) => !(place in NEEDLESS));

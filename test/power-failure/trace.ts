@@ -13,7 +13,7 @@ type Change =
   | { readonly type: 'create' | 'open' | 'makeDirectory' | 'remove'; readonly path: string }
   /** `append` writes at the end of the file, and `write` where the previous `write` has ended. */
   | { readonly type: 'append' | 'write'; readonly path: string; readonly data: Buffer }
-  | { readonly type: 'rename'; readonly path: string; readonly to: string }
+  | { readonly type: 'rename' | 'link'; readonly path: string; readonly to: string }
   /**
    * A sync of a file or a directory. It covers the steps before number `begun`, and may not include
    * what was written meanwhile.
@@ -95,7 +95,7 @@ export function readTrace(output: string, root: string, marksFile: string): Step
     const texts = [...args.matchAll(TEXT)].map(([, hex = '']) => bytesOf(hex));
     const opened = String(bytesOf(descriptor));
     // An absolute path, or one relative to the open directory.
-    const isNamed = /^(open|rename|unlink|mkdir|rmdir)/.test(name);
+    const isNamed = /^(open|rename|link|unlink|mkdir|rmdir)/.test(name);
     const path = isNamed ? resolve('/', opened, String(texts[0])) : opened;
     if (path === marksFile && name === 'write') {
       return { type: 'mark', mark: deserialize(texts[0]!) as Mark };
@@ -114,6 +114,8 @@ export function readTrace(output: string, root: string, marksFile: string): Step
         return { type: 'makeDirectory', path };
       case 'rename':
         return { type: 'rename', path, to: String(texts[1]) };
+      case 'link':
+        return { type: 'link', path, to: String(texts[1]) };
       case 'unlink':
       case 'rmdir':
         return { type: 'remove', path };

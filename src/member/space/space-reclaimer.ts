@@ -22,6 +22,9 @@ const TOLERATED_PART_OF_FREE_SPACE = 0.01;
  * space than the size of the live data plus this margin.
  */
 const SPARE_STEP_BYTES = 16 * MIB;
+/** The database is reopened whenever its MANIFEST has grown by this much (docs/decisions/0059). */
+const MANIFEST_GROWTH_BYTES = MIB;
+const MANIFEST_CHECK_MS = 5000;
 
 /**
  * Frees the disk space that is occupied by compacted history (docs/decisions/0017).
@@ -40,6 +43,9 @@ export class SpaceReclaimer {
   /** The free space before the current step, and how much of it the step may use. */
   #step: { readonly freeBytes: number; readonly neededBytes: number } | null = null;
   #lastPass: Promise<unknown> = Promise.resolve();
+  /** The size of each store's MANIFEST after the last attempt to shrink it. */
+  readonly #manifestBytes = new WeakMap<KvStoreOnDisk, number>();
+  #manifestCheckedAt = -Infinity;
 
   constructor(
     private readonly context: MemberContext,
@@ -98,15 +104,51 @@ export class SpaceReclaimer {
   /** Rewrites everything. Rejects with KV_NO_SPACE if the disk has too little free space for it. */
   async defragment(): Promise<void> {
     if (!(await this.#rewrite(-Infinity, true))) throw noSpace();
+    await this.#inOrder((store) => this.#shrinkManifest(store, 0));
+  }
+
+  /** Keeps LevelDB's files MANIFEST and LOG from growing without a limit. Called periodically. */
+  async limitManifest(): Promise<void> {
+    const { clock, tuning } = this.context;
+    if (clock.now() - this.#manifestCheckedAt < MANIFEST_CHECK_MS) return;
+    this.#manifestCheckedAt = clock.now();
+    const { manifestGrowthBytes = MANIFEST_GROWTH_BYTES } = tuning;
+    await this.#inOrder((store) => this.#shrinkManifest(store, manifestGrowthBytes));
+  }
+
+  /** Reopens the database if its MANIFEST has grown by more than `growthBytes`. */
+  async #shrinkManifest(store: KvStoreOnDisk, growthBytes: number): Promise<void> {
+    const { clock, logger } = this.context;
+    const manifestBytes = await store.manifestBytes();
+    if (manifestBytes <= (this.#manifestBytes.get(store) ?? 0) + growthBytes) return;
+    await this.#runStep(store, async () => {
+      const begunAt = clock.now();
+      const outcome = await store.reopen();
+      if (outcome === 'postponed') return;
+      if (outcome === 'reopened') {
+        const durationMs = Math.round(clock.now() - begunAt);
+        logger.info({ manifestBytes, durationMs }, 'reopened the key space to shrink its manifest');
+      } else {
+        const advice = 'see docs/how-to/runbooks.md, "The manifest keeps growing"';
+        const fields = { err: outcome, manifestBytes, advice };
+        logger.warn(fields, 'failed to shrink the manifest of the key space');
+      }
+      this.#manifestBytes.set(store, await store.manifestBytes());
+    });
   }
 
   /**
    * Runs a pass over the key space once all earlier passes have ended. Resolves to false if the
    * pass stopped early for lack of free space.
    */
-  #rewrite(minGarbagePart: number, withOtherTables: boolean): Promise<boolean> {
+  async #rewrite(minGarbagePart: number, withOtherTables: boolean): Promise<boolean> {
     const pass = (store: KvStoreOnDisk) => this.#pass(store, minGarbagePart, withOtherTables);
-    const result = this.#lastPass.then(async () => (await this.keySpace.withStore(pass)) ?? true);
+    return (await this.#inOrder(pass)) ?? true;
+  }
+
+  /** Runs passes one at a time. Resolves to null if the database was closed meanwhile. */
+  #inOrder<T>(pass: (store: KvStoreOnDisk) => Promise<T>): Promise<T | null> {
+    const result = this.#lastPass.then(() => this.keySpace.withStore(pass));
     this.#lastPass = result.catch(() => undefined); // the caller of the pass receives the error
     return result;
   }

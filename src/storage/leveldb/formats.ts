@@ -60,6 +60,11 @@ export interface TableBounds {
   readonly last: Buffer;
 }
 
+/** Removes the sequence number and the type from a key of a table. */
+export function withoutVersion(key: Buffer): Buffer {
+  return key.subarray(0, -VERSION_BYTES);
+}
+
 /**
  * Returns the files that are in use according to the MANIFEST: a map from each table's file number
  * to its key bounds, and the file number of the oldest write-ahead log. Returns null if the

@@ -1,17 +1,31 @@
 import { statSync } from 'node:fs';
+import { rm, stat } from 'node:fs/promises';
+import { join } from 'node:path';
 import type { ClassicLevel } from 'classic-level';
+import { Level } from 'level';
 import { asError, RaftkvError } from '../../lib/errors.js';
 import { retryForDescriptor, syncFile } from '../../lib/files.js';
 import { Histogram } from '../../lib/histogram.js';
 import { StorageError } from '../../raft/errors.js';
-import type { BatchOperation, Database, DatabaseView, ScanRange } from '../disk.js';
+import type { BatchOperation, Database, DatabaseView, ReopenOutcome, ScanRange } from '../disk.js';
 import { DamageError, DirectoryLockedError } from '../errors.js';
-import { errorCode } from '../files.js';
+import { errorCode, namesIn } from '../files.js';
+import { type TableBounds, withoutVersion } from './formats.js';
+import { createLinkedCopy, forEachTable, linkedCopyOf, removeLinkedCopy } from './linked-copy.js';
+import { manifestsAmong } from './manifest.js';
 import type { Preallocation } from './preallocation.js';
 
 export type BufferLevel = ClassicLevel<Buffer, Buffer>;
 
 const MIB = 1024 * 1024;
+
+export const COMMON_OPTIONS = {
+  compression: false,
+  keyEncoding: 'buffer',
+  valueEncoding: 'buffer',
+} as const;
+/** A linked copy keeps few files open, for the reason that NEW_KV_TUNING gives. */
+const COPY_OPTIONS = { ...COMMON_OPTIONS, createIfMissing: false, maxOpenFiles: 64 };
 
 /** A scan reads in pages. A page ends when it has this many key-value pairs or this many bytes. */
 const PAGE_PAIRS = 1000;
@@ -19,6 +33,8 @@ const PAGE_BYTES = MIB;
 
 /** An unused key that sorts before the keys of all records. */
 const FIRST_KEY = Buffer.of(0x00);
+/** A batch that changes no data. Like any write, it fails if a merge has failed. */
+const NO_CHANGE = [{ key: FIRST_KEY, value: null }];
 
 /**
  * A batch with more operations or bytes than this is built over several turns of the event loop.
@@ -53,6 +69,9 @@ export class LevelDatabase implements Database {
   #failure: Error | null = null;
   /** The modification time that the database's directory had when the directory was last synced. */
   #syncedChangeMs = 0;
+  /** Serves the reads. It is `level`, or a linked copy while `level` is being reopened. */
+  #reader: BufferLevel;
+  readonly #views = new Set<LevelView>();
 
   /**
    * @param isSynced false with `--unsafe-no-fsync`, in which case a power failure can lose writes,
@@ -64,36 +83,42 @@ export class LevelDatabase implements Database {
     private readonly isSynced = true,
     private readonly preallocation: Preallocation | null = null,
     private readonly onWritten?: (bytes: number) => void,
-  ) {}
+  ) {
+    this.#reader = level;
+  }
 
   get(key: Buffer): Buffer | undefined {
     try {
-      return this.level.getSync(key);
+      return this.#reader.getSync(key);
     } catch (thrown) {
       throw storageFailure(this.level.location, 'read', thrown);
     }
   }
 
   write(operations: Iterable<BatchOperation>): Promise<void> {
-    const write =
-      this.#lastWrite?.then(() => this.#perform(operations)) ?? this.#perform(operations);
+    return this.#inOrder(() => this.#perform(operations));
+  }
+
+  /** Runs `step` after all earlier writes have ended, and before any later write begins. */
+  #inOrder<T>(step: () => Promise<T>): Promise<T> {
+    const result = this.#lastWrite?.then(step) ?? step();
     const end = (): void => {
       if (this.#lastWrite === ended) this.#lastWrite = null;
     };
-    const ended = write.then(end, end); // the caller gets the error; later writes throw #failure
+    const ended = result.then(end, end); // the caller gets the error; later writes throw #failure
     this.#lastWrite = ended;
-    return write;
+    return result;
   }
 
   snapshot(): DatabaseView {
-    return new LevelView(this.level, this.level.snapshot());
+    return new LevelView(this.#reader, this.#views);
   }
 
   async writeTables(): Promise<void> {
     await this.#compactRange(FIRST_KEY, FIRST_KEY);
     // This write changes no data, but it syncs the directory entries of the new table files. It
     // also reports the error if LevelDB could not write those files.
-    await this.write([{ key: FIRST_KEY, value: null }]);
+    await this.write(NO_CHANGE);
   }
 
   async sizeOf({ gte, lt }: ScanRange): Promise<number> {
@@ -150,9 +175,69 @@ export class LevelDatabase implements Database {
     }
   }
 
-  async close(): Promise<void> {
-    await this.#lastWrite;
-    await this.level.close();
+  async manifestBytes(): Promise<number> {
+    const { location } = this.level;
+    const [name] = manifestsAmong(await namesIn(location));
+    return name === undefined ? 0 : (await stat(join(location, name))).size;
+  }
+
+  reopen(): Promise<ReopenOutcome> {
+    return this.#inOrder(async () => {
+      if (this.#failure) throw this.#failure;
+      // The copy has only the latest data, so it could not serve an older view.
+      if (this.#views.size > 0) return 'postponed';
+      try {
+        return await this.#reopen();
+      } catch (thrown) {
+        this.#failure = storageFailure(this.level.location, 'opened', thrown);
+        throw this.#failure;
+      }
+    });
+  }
+
+  async #reopen(): Promise<ReopenOutcome> {
+    const { level } = this;
+    const { location } = level;
+    await this.#compactRange(FIRST_KEY, FIRST_KEY);
+    let tables: TableBounds[];
+    let copy: BufferLevel;
+    try {
+      tables = await createLinkedCopy(location);
+      copy = new Level<Buffer, Buffer>(linkedCopyOf(location), COPY_OPTIONS) as BufferLevel;
+      await copy.open();
+    } catch (thrown) {
+      await removeLinkedCopy(location);
+      return asError(thrown);
+    }
+    this.#readFrom(copy);
+    // Closing would discard the error of a failed merge, which must stop the member.
+    await this.#perform(NO_CHANGE);
+    await level.close();
+    // Unlike the recovery at a start, this can be repeated, because the log holds no data.
+    await retryForDescriptor(() => level.open());
+    // Measuring a table opens it, so that a later read needs no free file descriptor.
+    await forEachTable(tables, ({ first, last }) =>
+      level.approximateSize(withoutVersion(first), withoutVersion(last)),
+    );
+    this.#readFrom(level);
+    await copy.close();
+    await removeLinkedCopy(location);
+    await rm(join(location, 'LOG.old'), { force: true });
+    return 'reopened';
+  }
+
+  /** All open views were taken after the last change, so `reader` has the same data as they do. */
+  #readFrom(reader: BufferLevel): void {
+    this.#reader = reader;
+    for (const view of this.#views) view.moveTo(reader);
+  }
+
+  close(): Promise<void> {
+    return this.#inOrder(async () => {
+      // If `reopen` has failed, the reader is still the copy.
+      if (this.#reader !== this.level) await this.#reader.close();
+      await this.level.close();
+    });
   }
 
   async #perform(operations: Iterable<BatchOperation>): Promise<void> {
@@ -207,10 +292,21 @@ export class LevelDatabase implements Database {
 }
 
 class LevelView implements DatabaseView {
+  private snapshot: ReturnType<BufferLevel['snapshot']>;
+
   constructor(
-    private readonly level: BufferLevel,
-    private readonly snapshot: ReturnType<BufferLevel['snapshot']>,
-  ) {}
+    private level: BufferLevel,
+    private readonly openViews: Set<LevelView>,
+  ) {
+    this.snapshot = level.snapshot();
+    openViews.add(this);
+  }
+
+  /** Closing the former database waits for a read in flight, and releases the former snapshot. */
+  moveTo(level: BufferLevel): void {
+    this.level = level;
+    this.snapshot = level.snapshot();
+  }
 
   get(key: Buffer): Buffer | undefined {
     try {
@@ -250,6 +346,7 @@ class LevelView implements DatabaseView {
   }
 
   async close(): Promise<void> {
+    this.openViews.delete(this);
     await this.snapshot.close();
   }
 }

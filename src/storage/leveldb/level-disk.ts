@@ -7,14 +7,19 @@ import { exponentialBounds, Histogram } from '../../lib/histogram.js';
 import { type Database, type Disk, isRaftDatabase, type UnreadableEnd } from '../disk.js';
 import { exists, freeBytesAt, namesIn, nullIfMissing } from '../files.js';
 import { lockDirectory } from './directory-lock.js';
-import { type BufferLevel, LevelDatabase, storageFailure } from './level-database.js';
+import {
+  type BufferLevel,
+  COMMON_OPTIONS,
+  LevelDatabase,
+  storageFailure,
+} from './level-database.js';
+import { removeLinkedCopy } from './linked-copy.js';
 import { withNewestManifest } from './manifest.js';
 import { Preallocation } from './preallocation.js';
 import { findUnreadableEnd, isWriteAheadLog } from './write-ahead-log.js';
 
 const MIB = 1024 * 1024;
 
-const COMMON = { compression: false, keyEncoding: 'buffer', valueEncoding: 'buffer' } as const;
 /**
  * LevelDB's settings for the Raft log. Each entry is written once, and is read only at startup. The
  * log's database is usually replaced before its write buffer is full, so LevelDB rarely writes the
@@ -140,7 +145,7 @@ export class LevelDisk implements Disk {
       const tuning = isLog ? RAFT_TUNING : create ? NEW_KV_TUNING : KV_TUNING;
       const bufferBytes = isLog ? tuning.writeBufferSize : varied(tuning.writeBufferSize);
       const level = new Level<Buffer, Buffer>(location, {
-        ...COMMON,
+        ...COMMON_OPTIONS,
         ...tuning,
         writeBufferSize: Math.floor(this.bufferScale * bufferBytes),
         createIfMissing: create,
@@ -156,6 +161,8 @@ export class LevelDisk implements Disk {
         // serves requests.
         await mkdir(location, { recursive: true, mode: 0o700 });
         await syncFile(dirname(location));
+      } else {
+        await removeLinkedCopy(location);
       }
       const level = await (create ? open() : withNewestManifest(location, open));
       const { meters, isSynced } = this;

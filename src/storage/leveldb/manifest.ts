@@ -6,6 +6,12 @@ import { DamageError } from '../errors.js';
 import { errorCode, namesIn } from '../files.js';
 import { isWellFormedTable, usedFiles } from './formats.js';
 
+/** Returns the MANIFESTs among the files of a database, the newest first. */
+export function manifestsAmong(names: readonly string[]): string[] {
+  const numberOf = (name: string) => Number(/^MANIFEST-(\d+)$/.exec(name)?.[1] ?? 0);
+  return names.filter(numberOf).sort((a, b) => numberOf(b) - numberOf(a));
+}
+
 /**
  * Opens a database with the newest MANIFEST that LevelDB accepts as complete, regardless of which
  * MANIFEST the file CURRENT points to.
@@ -17,11 +23,8 @@ import { isWellFormedTable, usedFiles } from './formats.js';
  */
 export async function withNewestManifest<T>(location: string, open: () => Promise<T>): Promise<T> {
   const names = await namesIn(location);
-  const manifestNumber = (name: string) => Number(/^MANIFEST-(\d+)$/.exec(name)?.[1] ?? 0);
   let failure: unknown = new DamageError(location, 'the database or its MANIFEST is missing');
-  for (const manifest of names
-    .filter(manifestNumber)
-    .sort((a, b) => manifestNumber(b) - manifestNumber(a))) {
+  for (const manifest of manifestsAmong(names)) {
     await assertWellFormedTables(location, manifest, names);
     await writeFile(join(location, 'CURRENT'), `${manifest}\n`);
     try {
@@ -70,9 +73,7 @@ async function assertWellFormedTables(
  */
 export async function removeObsoleteFiles(location: string): Promise<void> {
   const names = await namesIn(location);
-  const manifests = names
-    .filter((name) => name.startsWith('MANIFEST-'))
-    .map((name) => join(location, name));
+  const manifests = manifestsAmong(names).map((name) => join(location, name));
   const [manifest] = manifests;
   if (manifest === undefined || manifests.length > 1) return;
   const used = usedFiles(await readFile(manifest));

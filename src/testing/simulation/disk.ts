@@ -229,6 +229,14 @@ class SimDatabase implements Database {
     return 0;
   }
 
+  async manifestBytes(): Promise<number> {
+    return 0;
+  }
+
+  async reopen(): Promise<'reopened'> {
+    return 'reopened';
+  }
+
   async close(): Promise<void> {
     this.#checkOpen();
     this.#isClosed = true;
