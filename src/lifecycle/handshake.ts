@@ -32,6 +32,7 @@ export interface HandshakeParts {
     | 'onForgottenBy'
   >;
   readonly clock: Clock;
+  readonly isStopped: () => boolean;
   readonly isRemoved: (id: bigint) => boolean;
   /** The other members, including those whose addition is not committed yet. */
   readonly peers: () => readonly PeerAddress[];
@@ -152,6 +153,9 @@ export class MemberHandshake implements Handshake {
   }
 
   #compareIncarnations(theirs: Introduction): CallStatus | null {
+    if (this.parts.isStopped()) {
+      return { code: Status.UNAVAILABLE, message: 'the member has stopped' };
+    }
     if (this.parts.identity.accepts(theirs)) return null;
     return denied('one of the two members has started with an outdated or copied data directory');
   }

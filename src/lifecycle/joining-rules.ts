@@ -2,7 +2,7 @@
 import { chooseBeginning } from '../backup/restore/offers.js';
 import { FIRST_COMMAND_VERSION } from '../kv/commands.js';
 import type { MemberRecord } from '../kv/members.js';
-import { formatId } from '../lib/ids.js';
+import { formatId, hasStarted } from '../lib/ids.js';
 import { assumeHealthy, wantedVoters } from '../member/autopilot/wanted-voters.js';
 import { requireUpToDate } from '../member/command-version.js';
 import { isSameCluster } from '../member/identity/cluster-identity.js';
@@ -104,7 +104,8 @@ function whyLeaderless(first: MemberAnswer, members: readonly MemberAnswer[]): s
   const missing = voters.filter((id) => !answers(id));
   const formatVoter = (voter: bigint) => {
     const record = cluster.members.find(({ id }) => id === voter);
-    return record ? record.name || primaryUrl(record) : formatId(voter);
+    if (!record) return formatId(voter);
+    return hasStarted(record) ? record.name : primaryUrl(record);
   };
   const names = missing.map(formatVoter).sort();
   return (

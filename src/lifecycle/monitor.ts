@@ -50,6 +50,7 @@ export class MemberMonitor {
       memberId,
       identity,
       clock,
+      isStopped: () => member.isStopped,
       isRemoved: (id) => member.kv().removedMembers.has(id),
       peers: () => this.addresses.current,
       askForMembers: () => this.surveys.askForMembers(),

@@ -1,4 +1,4 @@
-import { formatId } from '../lib/ids.js';
+import { formatId, shownName } from '../lib/ids.js';
 import { allMemberIds } from '../raft/messages.js';
 import { hasQuorum, hasVote, type RaftNode } from '../raft/node.js';
 import type { MemberStatus, RepairResponse } from '../rpc/generated/raftkv.status.js';
@@ -179,6 +179,7 @@ export class Repair {
   }
 
   #formatName(id: bigint): string {
-    return this.context.kv().member(id)?.name || formatId(id);
+    const record = this.context.kv().member(id);
+    return record ? shownName(record) : formatId(id);
   }
 }

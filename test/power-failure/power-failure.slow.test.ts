@@ -91,8 +91,9 @@ test('a member survives a power cut at each step of reopening its key space', op
   while (replay.at <= last) {
     replay.step();
     if (replay.at < first) continue;
-    for (const cut of corners)
+    for (const cut of corners) {
       assert.equal(await replay.restart(replay.disk.imageAfter(cut)), null);
+    }
   }
 });
 

@@ -18,7 +18,9 @@ import { sampleReplies } from './messages.js';
 export const CLUSTER = 7n;
 
 /** What a member knows about its cluster. */
-type Knowledge = Partial<Pick<HandshakeParts, 'peers' | 'isRemoved' | 'askForMembers'>>;
+type Knowledge = Partial<
+  Pick<HandshakeParts, 'peers' | 'isStopped' | 'isRemoved' | 'askForMembers'>
+>;
 type Identity = HandshakeParts['identity'];
 
 /** Options of a peer port that accepts these members. */
@@ -60,6 +62,7 @@ export function testHandshake(
     identity,
     clock: new SystemClock(),
     peers: () => knowledge().peers?.() ?? [],
+    isStopped: () => knowledge().isStopped?.() ?? false,
     isRemoved: (id) => knowledge().isRemoved?.(id) ?? false,
     askForMembers: async () => knowledge().askForMembers?.() ?? null,
     onRepairClaimed: () => undefined,

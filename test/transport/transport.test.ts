@@ -4,7 +4,7 @@ import type { PeerCredentials } from '../../src/member/identity/member-identity.
 import { makeEntry } from '../../src/raft/entry-codec.js';
 import { MAX_OPEN_BYTES } from '../../src/transport/stream.js';
 import { until } from '../until.js';
-import { FakeHandler, knowing, TestMember } from './member.js';
+import { FakeHandler, knowing, testHandshake, TestMember } from './member.js';
 import { PEER, RPC_NAMES, sampleArgs, sampleReplies } from './messages.js';
 
 const ME = 0x8e9e_05c5_2164_694dn;
@@ -195,6 +195,12 @@ test('members exchange their incarnations when a connection opens, and each can 
     assert.deepEqual(seen.get(ME), [PEER, PEER, PEER], 'even if the peer refuses');
     await Promise.all([me.stop(), peer.stop()]);
   }
+});
+
+test('a member that has stopped refuses a peer without blaming a data directory', () => {
+  const stopped = testHandshake(PEER, { accepts: () => false }, () => ({ isStopped: () => true }));
+  const refusal = stopped.checkAnswer(testHandshake(ME).introduce(PEER, false));
+  assert.equal(refusal?.message, 'the member has stopped');
 });
 
 test('accepts a leader that was added while this member was behind, once a peer lists it', async (t) => {

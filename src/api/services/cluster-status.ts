@@ -1,5 +1,5 @@
 import { CommandKind } from '../../kv/commands.js';
-import { formatId } from '../../lib/ids.js';
+import { formatId, shownName } from '../../lib/ids.js';
 import type { Logger } from '../../lib/logger.js';
 import { voterCountProblem } from '../../lib/voters.js';
 import { hasVote, type MemberApi, promised } from '../../member/api.js';
@@ -71,7 +71,10 @@ export async function stalledVoters(member: MemberApi): Promise<string[]> {
   if (health === undefined || health.tolerance >= 0) return [];
   return health.unhealthyIds
     .filter((id) => hasVote(member.consensus.configuration, id))
-    .map((id) => member.members().find((record) => record.id === id)?.name || formatId(id));
+    .map((id) => {
+      const record = member.members().find((one) => one.id === id);
+      return record ? shownName(record) : formatId(id);
+    });
 }
 
 /** @throws StatusError unless the cluster has a configured number of voters */
