@@ -88,8 +88,11 @@ export async function commandHelp(
     .options(moreFlags)
     .getHelp();
   // Append the examples here, because yargs would wrap long ones, and a wrapped command cannot be
-  // pasted into a shell.
-  return `${help.trimEnd()}\n\nExamples:\n  ${examples.join('\n  ')}\n\n${GLOBAL_FLAGS_HINT}`;
+  // pasted into a shell. If an example is too wide, only its comment moves to the line above.
+  const lines = examples
+    .map((example) => `  ${example}`)
+    .map((line) => (line.length > width ? line.replace(/^(.*)( {2}# .*)$/, '$2\n$1') : line));
+  return `${help.trimEnd()}\n\nExamples:\n${lines.join('\n')}\n\n${GLOBAL_FLAGS_HINT}`;
 }
 
 function summarize({ description }: Command): string {

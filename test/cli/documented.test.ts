@@ -76,6 +76,14 @@ test('the help fits the terminal, except for its examples', async () => {
   }
 });
 
+test('the comment of a wide example stands above its command', async () => {
+  const { stdout } = await command(['help', 'watch'], { environment: { COLUMNS: '80' } });
+  assert.match(
+    stdout,
+    /^ {2}# from revision 7 on.*\n {2}raftkv watch --rev 7 --prev-kv greeting$/m,
+  );
+});
+
 test('the name of a group lists its commands', async () => {
   for (const name of commands.map((one) => one.name).filter((one) => one.includes(' '))) {
     const { code, stdout } = await command([name.split(' ')[0] ?? '']);
