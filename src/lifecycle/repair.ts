@@ -163,7 +163,7 @@ async function keepOnlyMember(
   // committed.
   const authVersion = keySpace.kv.auth.version;
   const unapplied = loaded.entries.filter(({ index }) => index > keySpace.kv.appliedIndex);
-  const kv = await replay(keySpace.kv, unapplied, requireSupported, () => keySpace.reopen());
+  const kv = await replay(keySpace.kv, unapplied, requireSupported, () => keySpace.reload());
 
   const revision = raisedRevision(kv.revision, wallClock(), logger);
   const members = kv.members().map((member) => ({ ...member, isLearner: false }));

@@ -344,7 +344,7 @@ export class KeySpace {
    * Completes a restore by loading the database again. Called once the last step of the restore has
    * been flushed. Like `loadSnapshot`, it returns the new state machine.
    */
-  async reopen(): Promise<KvStateMachine> {
+  async reload(): Promise<KvStateMachine> {
     await this.close();
     return this.#load().catch(this.#rethrow);
   }

@@ -94,8 +94,8 @@ export interface Database {
 }
 
 /**
- * `postponed` means that a view is open. An error says why the database could not be prepared for
- * reopening. In both cases, the database has stayed open and can still be used.
+ * `postponed` means that a view is open. An error says why the temporary files could not be
+ * created or removed. In both cases, the database is open and can still be used.
  */
 export type ReopenOutcome = 'reopened' | 'postponed' | Error;
 

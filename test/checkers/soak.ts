@@ -5,6 +5,7 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { connect, type Coordinator } from '../../src/client.js';
+import { MANIFEST_GROWTH_BYTES } from '../../src/member/space/space-reclaimer.js';
 import { makeCertificate } from '../../src/tls/make-certificate.js';
 import { MEBIBYTE, readProc, sum } from '../bench/contestants.js';
 import { median, percentile } from '../bench/load.js';
@@ -28,6 +29,8 @@ const MIN_SAMPLE_INTERVAL_MS = 2_000;
 /** The jobs and the lock of soak-child.ts. */
 const APPLICATION_KEYS = 6;
 const KEPT_BACKUPS = 3;
+/** LevelDB's manifests grow too slowly to show in the trend of the whole data directory. */
+const MAX_MANIFEST_BYTES = 3 * MANIFEST_GROWTH_BYTES;
 const MEMBERS = ['m1', 'm2', 'm3'];
 /**
  * This member and the application are never restarted, because that would hide a leak. The member
@@ -165,6 +168,9 @@ class Soak {
       for (const { name, pid, dataDir } of testbed.cluster.members) {
         this.#measureProcess(name, pid);
         charts.add('disk', name, this.#minute, sizeOf(dataDir) / MEBIBYTE);
+        const manifestBytes = sizeOf(dataDir, /MANIFEST-\d+$/);
+        const problem = `VIOLATED the manifests of ${name} have grown to ${manifestBytes} bytes`;
+        assert.ok(manifestBytes < MAX_MANIFEST_BYTES, problem);
       }
       this.#measureProcess('application', application.pid);
       const latencies = load.latencies.splice(0);
@@ -258,11 +264,11 @@ function findGrowth(charts: Charts): string[] {
 }
 
 /** The member can remove files and folders meanwhile. */
-function sizeOf(path: string): number {
+function sizeOf(path: string, counted = /./): number {
   try {
     const found = statSync(path);
-    if (!found.isDirectory()) return found.size;
-    return sum(readdirSync(path).map((name) => sizeOf(join(path, name))));
+    if (!found.isDirectory()) return counted.test(path) ? found.size : 0;
+    return sum(readdirSync(path).map((name) => sizeOf(join(path, name), counted)));
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === 'ENOENT') return 0;
     throw error;

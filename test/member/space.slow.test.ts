@@ -120,16 +120,23 @@ test('a backup is ended when it keeps compacted history on a disk that is almost
 });
 
 test('a running member replaces a MANIFEST that has grown, but not during a backup', async (t) => {
-  const tuning = { manifestGrowthBytes: 150 };
-  const { member, home, clock, failures } = await startLeader(t, { tuning });
+  const tuning = { manifestGrowthBytes: 30 };
+  const lines: LogLine[] = [];
+  const logger = recordingLogger(lines);
+  const { member, home, failures } = await startLeader(t, { tuning }, { logger });
   const files = () => readdirSync(join(home.path, 'kv-0'));
+  await until('the first MANIFEST is replaced', () =>
+    lines.some(({ message }) => message.startsWith('reopened')),
+  );
   const backup = await member.openBackup();
   const manifest = files().find((name) => name.startsWith('MANIFEST'))!;
   await fill(member, 40, (count) => `key-${count}`);
-  const hash = await member.maintenance.hashKV(0);
-  await clock.sleep(12 * MAINTENANCE_POLL_MS);
+  await member.maintenance.defragment();
+  assert.ok(lines.some(({ fields }) => /backup or snapshot/.test(String(fields['err']))));
   assert.ok(files().includes(manifest));
   await readToEnd(backup);
+  await fill(member, 24);
+  const hash = await member.maintenance.hashKV(0);
   await until('the MANIFEST is replaced', () => !files().includes(manifest));
   assert.deepEqual(await member.maintenance.hashKV(0), hash);
   assert.deepEqual(failures, []);

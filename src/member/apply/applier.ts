@@ -309,7 +309,7 @@ export class Applier implements StateMachine {
       this.#replace(async () => {
         await this.kv.flush();
         this.kv.close();
-        return this.keySpace.reopen();
+        return this.keySpace.reload();
       }),
     );
     const { revision } = this.kv;

@@ -1,5 +1,6 @@
 import { noSpace } from '../../kv/alarms.js';
 import type { KvStateMachine } from '../../kv/state-machine.js';
+import type { ReopenOutcome } from '../../storage/disk.js';
 import type { KvStoreOnDisk } from '../../storage/kv-store.js';
 import type { MemberContext } from '../context.js';
 import type { KeySpace } from '../member-disk.js';
@@ -22,8 +23,14 @@ const TOLERATED_PART_OF_FREE_SPACE = 0.01;
  * space than the size of the live data plus this margin.
  */
 const SPARE_STEP_BYTES = 16 * MIB;
-/** The database is reopened whenever its MANIFEST has grown by this much (docs/decisions/0059). */
-const MANIFEST_GROWTH_BYTES = MIB;
+/**
+ * The database is reopened whenever its MANIFEST has grown by this much (docs/decisions/0059). The
+ * size is small, because the file is parsed in one turn of the event loop.
+ */
+export const MANIFEST_GROWTH_BYTES = 256 * 1024;
+/** A postponed reopening causes a warning once the MANIFEST has grown this many times as much. */
+const OVERDUE_FACTOR = 8;
+/** How often the size of the MANIFEST is measured. */
 const MANIFEST_CHECK_MS = 5000;
 
 /**
@@ -101,7 +108,10 @@ export class SpaceReclaimer {
     return fileBytes - this.keySpace.kv.bytes >= Math.max(MIN_GARBAGE_BYTES, toleratedBytes);
   }
 
-  /** Rewrites everything. Rejects with KV_NO_SPACE if the disk has too little free space for it. */
+  /**
+   * Rewrites everything, including the MANIFEST. Rejects with KV_NO_SPACE if the disk has too
+   * little free space for it.
+   */
   async defragment(): Promise<void> {
     if (!(await this.#rewrite(-Infinity, true))) throw noSpace();
     await this.#inOrder((store) => this.#shrinkManifest(store, 0));
@@ -109,32 +119,42 @@ export class SpaceReclaimer {
 
   /** Keeps LevelDB's files MANIFEST and LOG from growing without a limit. Called periodically. */
   async limitManifest(): Promise<void> {
-    const { clock, tuning } = this.context;
-    if (clock.now() - this.#manifestCheckedAt < MANIFEST_CHECK_MS) return;
-    this.#manifestCheckedAt = clock.now();
-    const { manifestGrowthBytes = MANIFEST_GROWTH_BYTES } = tuning;
-    await this.#inOrder((store) => this.#shrinkManifest(store, manifestGrowthBytes));
+    const now = this.context.clock.now();
+    if (now - this.#manifestCheckedAt < MANIFEST_CHECK_MS) return;
+    this.#manifestCheckedAt = now;
+    await this.#inOrder((store) => this.#shrinkManifest(store, this.#manifestGrowthBytes));
   }
 
-  /** Reopens the database if its MANIFEST has grown by more than `growthBytes`. */
-  async #shrinkManifest(store: KvStoreOnDisk, growthBytes: number): Promise<void> {
+  get #manifestGrowthBytes(): number {
+    return this.context.tuning.manifestGrowthBytes ?? MANIFEST_GROWTH_BYTES;
+  }
+
+  /** Reopens the database if its MANIFEST has grown by more than `toleratedBytes`. */
+  async #shrinkManifest(store: KvStoreOnDisk, toleratedBytes: number): Promise<void> {
     const { clock, logger } = this.context;
     const manifestBytes = await store.manifestBytes();
-    if (manifestBytes <= (this.#manifestBytes.get(store) ?? 0) + growthBytes) return;
-    await this.#runStep(store, async () => {
-      const begunAt = clock.now();
-      const outcome = await store.reopen();
-      if (outcome === 'postponed') return;
-      if (outcome === 'reopened') {
-        const durationMs = Math.round(clock.now() - begunAt);
-        logger.info({ manifestBytes, durationMs }, 'reopened the key space to shrink its manifest');
-      } else {
-        const advice = 'see docs/how-to/runbooks.md, "The manifest keeps growing"';
-        const fields = { err: outcome, manifestBytes, advice };
-        logger.warn(fields, 'failed to shrink the manifest of the key space');
-      }
-      this.#manifestBytes.set(store, await store.manifestBytes());
+    const grownBytes = manifestBytes - (this.#manifestBytes.get(store) ?? 0);
+    if (grownBytes <= toleratedBytes) return;
+    const begunAt = clock.now();
+    let outcome = 'postponed' as ReopenOutcome;
+    const hasSpace = await this.#runStep(store, async () => {
+      outcome = await store.reopen();
     });
+    if (outcome === 'postponed') {
+      if (grownBytes < OVERDUE_FACTOR * this.#manifestGrowthBytes) return;
+      outcome = new Error(
+        hasSpace ? 'a backup or snapshot is being read' : 'the disk is almost full',
+      );
+    }
+    if (outcome === 'reopened') {
+      const durationMs = Math.round(clock.now() - begunAt);
+      logger.info({ manifestBytes, durationMs }, 'reopened the key space to shrink its manifest');
+    } else {
+      const advice = 'see docs/how-to/runbooks.md, "The manifest keeps growing"';
+      const fields = { err: outcome, manifestBytes, advice };
+      logger.warn(fields, 'failed to shrink the manifest of the key space');
+    }
+    this.#manifestBytes.set(store, await store.manifestBytes());
   }
 
   /**

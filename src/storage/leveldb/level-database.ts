@@ -24,7 +24,7 @@ export const COMMON_OPTIONS = {
   keyEncoding: 'buffer',
   valueEncoding: 'buffer',
 } as const;
-/** A linked copy keeps few files open, for the reason that NEW_KV_TUNING gives. */
+/** A linked copy keeps few files open, because LevelDB maps only 1,000 tables per process. */
 const COPY_OPTIONS = { ...COMMON_OPTIONS, createIfMissing: false, maxOpenFiles: 64 };
 
 /** A scan reads in pages. A page ends when it has this many key-value pairs or this many bytes. */
@@ -206,24 +206,35 @@ export class LevelDatabase implements Database {
       copy = new Level<Buffer, Buffer>(linkedCopyOf(location), COPY_OPTIONS) as BufferLevel;
       await copy.open();
     } catch (thrown) {
-      await removeLinkedCopy(location);
-      return asError(thrown);
+      return this.#cleanUp(asError(thrown));
     }
     this.#readFrom(copy);
     // Closing would discard the error of a failed merge, which must stop the member.
     await this.#perform(NO_CHANGE);
     await level.close();
-    // Unlike the recovery at a start, this can be repeated, because the log holds no data.
+    // Unlike a recovery at a start, this can be repeated, because the write-ahead log has no data.
     await retryForDescriptor(() => level.open());
-    // Measuring a table opens it, so that a later read needs no free file descriptor.
-    await forEachTable(tables, ({ first, last }) =>
-      level.approximateSize(withoutVersion(first), withoutVersion(last)),
-    );
+    await forEachTable(tables, (table) => retryForDescriptor(() => this.#openTable(table)));
     this.#readFrom(level);
     await copy.close();
-    await removeLinkedCopy(location);
-    await rm(join(location, 'LOG.old'), { force: true });
-    return 'reopened';
+    return this.#cleanUp('reopened');
+  }
+
+  /** Makes LevelDB map a table into memory, so that later reads need no free file descriptor. */
+  #openTable(table: TableBounds): Promise<unknown> {
+    const [first, last] = [withoutVersion(table.first), withoutVersion(table.last)];
+    return first.equals(last) ? this.level.get(first) : this.level.approximateSize(first, last);
+  }
+
+  /** Returns `outcome`, or the error of a failed removal. Such a failure does not harm the data. */
+  async #cleanUp(outcome: ReopenOutcome): Promise<ReopenOutcome> {
+    try {
+      await rm(join(this.level.location, 'LOG.old'), { force: true });
+      await removeLinkedCopy(this.level.location);
+      return outcome;
+    } catch (thrown) {
+      return asError(thrown);
+    }
   }
 
   /** All open views were taken after the last change, so `reader` has the same data as they do. */
@@ -302,7 +313,10 @@ class LevelView implements DatabaseView {
     openViews.add(this);
   }
 
-  /** Closing the former database waits for a read in flight, and releases the former snapshot. */
+  /**
+   * Continues in a database with the same data. Closing the former database waits for a read in
+   * flight, and releases the former snapshot.
+   */
   moveTo(level: BufferLevel): void {
     this.level = level;
     this.snapshot = level.snapshot();

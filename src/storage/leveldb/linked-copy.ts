@@ -11,7 +11,7 @@ import { manifestsAmong } from './manifest.js';
  * can always be removed after a crash.
  */
 
-/** How often to read the MANIFEST again because a merge has removed one of its tables. */
+/** How many times to read the MANIFEST while merges keep removing the tables that it lists. */
 const LINK_ATTEMPTS = 20;
 /** Limits how long a write of the Raft log waits in the thread pool behind the work on tables. */
 const TABLES_AT_A_TIME = 64;
@@ -34,7 +34,10 @@ export function removeLinkedCopy(location: string): Promise<void> {
 export async function createLinkedCopy(location: string): Promise<TableBounds[]> {
   if (IS_WINDOWS) throw new Error('Windows cannot remove a hard link to an open file');
   const copy = linkedCopyOf(location);
+  await removeLinkedCopy(location);
   await mkdir(copy, { mode: 0o700 });
+  // This comes first, so that a file system without hard links fails before the costly steps.
+  await link(join(location, 'CURRENT'), join(copy, 'CURRENT'));
   const [manifestName = 'MANIFEST'] = manifestsAmong(await namesIn(location));
   const path = join(location, manifestName);
   const linked = new Set<number>();
@@ -43,18 +46,20 @@ export async function createLinkedCopy(location: string): Promise<TableBounds[]>
     await link(join(location, name), join(copy, name));
     linked.add(table);
   };
+  let formerBytes = -1;
   for (let attempt = 0; attempt < LINK_ATTEMPTS; attempt++) {
     const manifest = await readFile(path);
+    if (manifest.length === formerBytes) break;
+    formerBytes = manifest.length;
     const used = usedFiles(manifest);
     if (used === null) throw new Error(`${path} is damaged`);
-    // LevelDB does not report a failed flush. The copy would lack the writes that are in the log.
+    // LevelDB does not report a failed flush. The copy would lack the data in the write-ahead log.
     const log = join(location, fileName(used.logNumber, 'log'));
     if ((await stat(log)).size > 0) throw new Error(`${log} was not flushed to a table`);
     const unlinked = [...used.tables.keys()].filter((table) => !linked.has(table));
     await forEachTable(unlinked, (table) => linkTable(table).catch(nullIfMissing));
     if (!unlinked.every((table) => linked.has(table))) continue;
     await writeFile(join(copy, manifestName), manifest);
-    await writeFile(join(copy, 'CURRENT'), `${manifestName}\n`);
     return [...used.tables.values()];
   }
   throw new Error(`${path} lists a table that does not exist`);

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, test, type TestContext } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
@@ -82,7 +82,10 @@ describe('reopening a database', { skip: IS_WINDOWS }, () => {
   test('23. opens the tables, so that reads need no descriptor', async (t) => {
     const { database, read, files } = await filledDatabase(t);
     await database.reopen();
+    await database.write([put('z', 'alone in its table')]);
+    await database.reopen();
     for (const table of files(/\.ldb$/)) rmSync(table);
+    assert.ok(database.get(Buffer.from('z')));
     assert.equal(read(), valueOf(0));
   });
 
@@ -110,6 +113,16 @@ describe('reopening a database', { skip: IS_WINDOWS }, () => {
     assert.deepEqual(files(/copy/), []);
     await write(1);
     assert.equal(read(), valueOf(1));
+  });
+
+  test('leaves the database open if a file cannot be removed afterwards', async (t) => {
+    const { level, database, write, read } = await filledDatabase(t);
+    mkdirSync(join(level.location, 'LOG.old'));
+    assert.match(String(await database.reopen()), /LOG\.old/);
+    await write(1);
+    assert.equal(read(), valueOf(1));
+    rmSync(join(level.location, 'LOG.old'), { recursive: true });
+    assert.equal(await database.reopen(), 'reopened');
   });
 
   test('waits for a free descriptor', async (t) => {
