@@ -24,8 +24,8 @@ export const COMMON_OPTIONS = {
   keyEncoding: 'buffer',
   valueEncoding: 'buffer',
 } as const;
-/** A linked copy keeps few files open, because LevelDB maps only 1,000 tables per process. */
-const COPY_OPTIONS = { ...COMMON_OPTIONS, createIfMissing: false, maxOpenFiles: 64 };
+/** LevelDB maps 1,000 tables per process. The key space and its linked copy share this many. */
+export const MAX_OPEN_KV_TABLES = 850;
 
 /** A scan reads in pages. A page ends when it has this many key-value pairs or this many bytes. */
 const PAGE_PAIRS = 1000;
@@ -200,12 +200,16 @@ export class LevelDatabase implements Database {
     const { location } = level;
     await this.#compactRange(FIRST_KEY, FIRST_KEY);
     let tables: TableBounds[];
-    let copy: BufferLevel;
+    let copy: BufferLevel | undefined;
     try {
       tables = await createLinkedCopy(location);
-      copy = new Level<Buffer, Buffer>(linkedCopyOf(location), COPY_OPTIONS) as BufferLevel;
+      const maxOpenFiles = Math.max(0, MAX_OPEN_KV_TABLES - tables.length);
+      const options = { ...COMMON_OPTIONS, createIfMissing: false, maxOpenFiles };
+      copy = new Level<Buffer, Buffer>(linkedCopyOf(location), options) as BufferLevel;
       await copy.open();
+      await openTables(copy, tables.slice(0, maxOpenFiles));
     } catch (thrown) {
+      await copy?.close();
       return this.#cleanUp(asError(thrown));
     }
     this.#readFrom(copy);
@@ -214,16 +218,10 @@ export class LevelDatabase implements Database {
     await level.close();
     // Unlike a recovery at a start, this can be repeated, because the write-ahead log has no data.
     await retryForDescriptor(() => level.open());
-    await forEachTable(tables, (table) => retryForDescriptor(() => this.#openTable(table)));
+    await openTables(level, tables.slice(0, MAX_OPEN_KV_TABLES));
     this.#readFrom(level);
     await copy.close();
     return this.#cleanUp('reopened');
-  }
-
-  /** Makes LevelDB map a table into memory, so that later reads need no free file descriptor. */
-  #openTable(table: TableBounds): Promise<unknown> {
-    const [first, last] = [withoutVersion(table.first), withoutVersion(table.last)];
-    return first.equals(last) ? this.level.get(first) : this.level.approximateSize(first, last);
   }
 
   /** Returns `outcome`, or the error of a failed removal. Such a failure does not harm the data. */
@@ -300,6 +298,16 @@ export class LevelDatabase implements Database {
     if (Date.now() - changeMs > CLOCK_TICK_MS) this.#syncedChangeMs = changeMs;
     await syncFile(this.level.location);
   }
+}
+
+/** Makes LevelDB map tables into memory, so that later reads need no free file descriptor. */
+function openTables(level: BufferLevel, tables: readonly TableBounds[]): Promise<void> {
+  return forEachTable(tables, (table) => {
+    const [first, last] = [withoutVersion(table.first), withoutVersion(table.last)];
+    // Prefer a key that does not exist, because the search for it cannot end at a newer table.
+    const key = first.equals(last) ? first : Buffer.concat([first, Buffer.of(0)]);
+    return retryForDescriptor(() => level.get(key));
+  });
 }
 
 class LevelView implements DatabaseView {

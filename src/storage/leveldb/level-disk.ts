@@ -11,6 +11,7 @@ import {
   type BufferLevel,
   COMMON_OPTIONS,
   LevelDatabase,
+  MAX_OPEN_KV_TABLES,
   storageFailure,
 } from './level-database.js';
 import { removeLinkedCopy } from './linked-copy.js';
@@ -41,7 +42,7 @@ const KV_TUNING = {
   writeBufferSize: 8 * MIB,
   maxFileSize: MIB,
   cacheSize: 32 * MIB,
-  maxOpenFiles: 850,
+  maxOpenFiles: MAX_OPEN_KV_TABLES,
 };
 /**
  * LevelDB's settings for a key space that is being created. It needs few open files, because it is

@@ -89,6 +89,17 @@ describe('reopening a database', { skip: IS_WINDOWS }, () => {
     assert.equal(read(), valueOf(0));
   });
 
+  test('23. opens the tables of the copy before it serves reads', async (t) => {
+    const { level, database, read, files } = await filledDatabase(t);
+    let value = '';
+    level.once('closed', () => {
+      rmSync(files(/copy/)[0]!, { recursive: true });
+      value = read();
+    });
+    await database.reopen();
+    assert.equal(value, valueOf(0));
+  });
+
   test('is postponed while an earlier view is open', async (t) => {
     const { database, write } = await filledDatabase(t);
     const view = database.snapshot();
