@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { Console } from 'node:console';
 import { readdirSync, writeFileSync } from 'node:fs';
-import { join, relative } from 'node:path';
+import { join } from 'node:path';
 import { PassThrough } from 'node:stream';
 import { afterEach, test } from 'node:test';
 import { RemoteClient } from '../../src/client/remote-client.js';
@@ -297,7 +297,7 @@ test('refuses a data directory that the next deploy of Next.js would replace', a
   const refusal = { code: 'CONFIG_INVALID', message: /in the output of Next.js/ };
   await assert.rejects(start({ dataDir: join(folder(), '.next/standalone/data') }), refusal);
   setVariable('__NEXT_PRIVATE_STANDALONE_CONFIG', '{}');
-  await assert.rejects(start({ dataDir: relative('.', folder()) }), refusal);
+  await assert.rejects(start({ dataDir: 'raftkv-data' }), refusal);
   await start({ dataDir: folder() });
 });
 
