@@ -138,7 +138,7 @@ async function describeConsequences(
       `${counted(backup.users, 'user')}, at revision ${backup.revision}.`,
     '',
     '- The backup replaces all keys, leases, users and roles. All newer changes are lost.',
-    `- The current state is first saved at ${saveTo}.`,
+    `- The current state is first saved at "${saveTo}".`,
     '- Writes are refused until the restore ends.',
     '- All client leases and locks end. A lock can be granted again while its previous owner',
     '  still uses it. New fencing tokens are higher than the old ones.',
