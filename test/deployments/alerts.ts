@@ -207,14 +207,14 @@ describe('real faults', () => {
     await deleteLargeKeys();
   });
 
-  for (const [alarm, rule] of [
-    ['CORRUPT', 'RaftkvCorruptAlarm'],
-    ['DIVERGED', 'RaftkvDivergedAlarm'],
+  for (const [alarm, rule, summary] of [
+    ['CORRUPT', 'RaftkvCorruptAlarm', /^member ab /],
+    ['DIVERGED', 'RaftkvDivergedAlarm', /^the cluster has lost writes that member ab /],
   ] as const) {
     fault(`the alarm ${alarm} is raised`, async () => {
       const body = JSON.stringify({ action: 'ACTIVATE', alarm, memberID: 171 });
       await fetch(`http://${first.endpoint}/v3/maintenance/alarm`, { method: 'POST', body });
-      await fires(rule, /^member ab /);
+      await fires(rule, summary);
       await raftkv('alarm disarm');
     });
   }
