@@ -229,7 +229,9 @@ describe('real faults', () => {
 
   fault('a certificate authority expires in three days', async () => {
     const until = Date.now() + 3 * DAY_MS;
-    const old = authority.issue('old', { commonName: 'old-ca', isAuthority: true, until });
+    // The log warns only in the last quarter of a certificate's life.
+    const from = until - 365 * DAY_MS;
+    const old = authority.issue('old', { commonName: 'old-ca', isAuthority: true, from, until });
     authority.write('ca.crt', authority.pem + readFileSync(old.cert, 'utf8'));
     await fires('RaftkvCertificateExpiresSoon', /^CN=old-ca in \S+ca.crt of .* ends in 2d 23h/);
     await fires('RaftkvCertificateExpires');
