@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { setImmediate } from 'node:timers/promises';
 import { ElectionService, keyOf } from '../../src/etcd.js';
 import { codeOf, leadOnce } from '../coordination/support.js';
-import type { Cases } from './repeat.js';
+import { type Cases, repeat, type Scene } from './repeat.js';
 
 const nothing = () => undefined;
 
@@ -32,9 +32,25 @@ export const FRAGILE: Cases = {
   withLock: ({ coordinator, name, signal }) => coordinator.withLock(name, nothing, { signal }),
   'a cancelled watch': ({ coordinator, name }) =>
     cancel((signal) => first(coordinator.watch(name, { signal }))),
-  'a cancelled get': ({ coordinator, name }) =>
-    cancel((signal) => coordinator.get(name, { signal })),
 };
+
+export const CANCELLABLE = {
+  get: ({ coordinator, name, signal }) => coordinator.get(name, { signal }),
+  put: ({ coordinator, name, signal }) => coordinator.put(name, '', { signal }),
+  renewal: ({ client, signal }) => client.leaseKeepAlive(1n, { signal }),
+  lock: ({ coordinator, name, signal }) => coordinator.withLock(name, nothing, { signal }),
+} satisfies Cases;
+
+/** Repeats the cancellation of each call, both as fast as possible and at the member's pace. */
+export function repeatCancelled(times: number, calls: Cases): void {
+  for (const [title, call] of Object.entries(calls)) {
+    const cancelled = (scene: Scene) => cancel((signal) => call({ ...scene, signal }));
+    // These callers can outrun the member. The client then resets the calls that stay unanswered.
+    repeat(times, { [`a cancelled ${title}`]: cancelled }, true);
+    const paced = (scene: Scene) => cancelled(scene).then(() => call(scene));
+    repeat(times / 10, { [`a cancelled ${title}, and then a completed one`]: paced });
+  }
+}
 
 /** A stream can be cancelled only by a reset, and a timeout can look like a failed member. */
 export const INTERRUPTED: Cases = {
@@ -80,9 +96,6 @@ export const CALLS: Cases = {
     await registration.update('b', { signal });
   },
   status: ({ coordinator, signal }) => coordinator.status({ signal }),
-  'a cancelled renewal': ({ client }) => cancel((signal) => client.leaseKeepAlive(1n, { signal })),
-  'a cancelled put': ({ coordinator, name }) =>
-    cancel((signal) => coordinator.put(name, '', { signal })),
 };
 
 export const RECIPES: Cases = {
@@ -93,8 +106,6 @@ export const RECIPES: Cases = {
     assert.equal((await coordinator.holder(name, { signal }))?.token, lock.token);
     await assert.rejects(coordinator.lock(name, { signal, waitMs: 10 }), { code: /TIMEOUT/ });
   },
-  'a cancelled lock': ({ coordinator, name }) =>
-    cancel((signal) => coordinator.withLock(name, nothing, { signal })),
   async 'semaphore and readWriteLock'({ coordinator, name, signal }) {
     await (await coordinator.semaphore(name, 2).acquire({ signal })).release();
     await (await coordinator.readWriteLock(name).read({ signal })).release();

@@ -23,7 +23,7 @@ const GAUGES = [
   'etcd_debugging_mvcc_watch_stream_total',
 ];
 
-interface Scene {
+export interface Scene {
   readonly coordinator: Coordinator;
   readonly client: RemoteClient;
   /** A name that no concurrent caller uses. */
@@ -72,7 +72,8 @@ export function repeat(times: number, cases: Cases, mayReconnect = false): void 
       const usedBytes = await run(WARM_UP);
       await run(times);
       await until('the memory is freed', async () => (await run(0)) < usedBytes + MAX_GROWTH_BYTES);
-      assert.deepEqual(getEventListeners(signal, 'abort'), []);
+      // A renewal resolves just before its stream ends.
+      await until('no listener is left', () => getEventListeners(signal, 'abort').length === 0);
       await until('no watch is left', () => areZero(cluster, GAUGES.slice(1)));
       await coordinator.close();
       await until('no lease is left', () => areZero(cluster, GAUGES));
