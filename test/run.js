@@ -22,6 +22,7 @@ const root = dirname(fileURLToPath(import.meta.url));
 const project = dirname(root);
 /** A process that takes longer fails, so that a test which hangs does not block the others. */
 const PROCESS_TIMEOUT_MS = 480_000;
+/** For the tests outside `.ci/run`. Some need minutes of CPU time, and share it with others. */
 const LONG_TIMEOUT_MS = 3_600_000;
 /**
  * Slow tests that repeat with more seeds, or with real processes, what other tests check. Folders
@@ -161,9 +162,10 @@ if (files.some(isSlow) && !findEtcd()) {
 }
 // Tests wait for the disk. Slow ones spend about half of their time on elections and timeouts.
 const concurrency = availableParallelism() + (files.some(isSlow) ? 2 : 1);
-const flags = [`--concurrency=${concurrency}`, `--timeout=${PROCESS_TIMEOUT_MS}`, ...options];
-if (kinds.includes('--clients')) flags.push('--concurrency=1', `--timeout=${LONG_TIMEOUT_MS}`);
-if (kinds.includes('--repetition')) flags.push(`--timeout=${LONG_TIMEOUT_MS}`);
+const areShort = files.every((file) => ['--quick', '--slow'].includes(kindOf(file)));
+const timeoutMs = areShort ? PROCESS_TIMEOUT_MS : LONG_TIMEOUT_MS;
+const flags = [`--concurrency=${concurrency}`, `--timeout=${timeoutMs}`, ...options];
+if (kinds.includes('--clients')) flags.push('--concurrency=1');
 try {
   const { status } = spawnSync(
     process.execPath,

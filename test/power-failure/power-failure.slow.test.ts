@@ -36,13 +36,13 @@ import type { Step } from './trace.js';
 const CUTS_PER_MEMBER = Number(process.env['CUTS'] ?? 100);
 
 const skip = whyNoRecording();
-const options = { skip, timeout: 300_000 };
+const options = { skip };
 let life: RecordedLife;
 const seed = BigInt(Date.now());
 
 before(async () => {
   if (skip === false) life = await recordLife();
-}, options);
+});
 after(() => (skip === false ? life.cluster.destroy() : undefined));
 
 test('the recording contains all writes of the members', options, () => {
