@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { getEventListeners } from 'node:events';
 import { test } from 'node:test';
+import { getHeapCodeStatistics } from 'node:v8';
 import { GrpcChannel } from '../../src/client/grpc-channel.js';
 import { type Coordinator, createCoordinator, RemoteClient } from '../../src/etcd.js';
 import { bufferBytes, heapBytes } from '../api/heap.js';
@@ -65,7 +66,7 @@ export function repeat(times: number, cases: Cases, mayReconnect = false): void 
           while (left-- > 0) await play({ coordinator, client, name, signal });
         });
         await Promise.all(callers);
-        return bufferBytes() + heapBytes();
+        return dataBytes();
       };
 
       await client.status({ waitForReady: true });
@@ -86,6 +87,13 @@ export function repeat(times: number, cases: Cases, mayReconnect = false): void 
       }
     });
   }
+}
+
+/** The memory in use, without compiled code, which grows by about 1 MB as V8 optimizes a case. */
+function dataBytes(): number {
+  const usedBytes = bufferBytes() + heapBytes();
+  const code = getHeapCodeStatistics();
+  return usedBytes - code.code_and_metadata_size - code.bytecode_and_metadata_size;
 }
 
 async function areZero(cluster: Cluster, gauges: readonly string[]): Promise<boolean> {
