@@ -69,8 +69,12 @@ test('a call without an answer ends at its timeout or with its signal', async (t
   const { member, hostAndPort } = await serve();
   const client = new RemoteClient({ endpoints: [hostAndPort] });
   t.after(() => client.close());
-  await client.del('k'); // connects, so that the length of the timeout does not matter
+  await client.del('k'); // connects
   member.kvOutcome = 'silence';
+  // The clock stands still until the call is sent, so the length of the timeout does not matter.
+  const now = performance.now();
+  const frozen = t.mock.method(performance, 'now', () => now);
+  setImmediate(() => frozen.mock.restore());
   await assert.rejects(client.put('k', 'v', {}, { timeoutMs: 1 }), {
     code: 'CLIENT_TIMEOUT',
     maybeApplied: true,
