@@ -10,7 +10,7 @@ const PREFIX = 'objects/';
 const VALUE_BYTES = 3_000;
 const LIST_KEYS = 500;
 const LEASE_TTL_MS = 5_000;
-const CONCURRENT_FILLS = 32;
+const CONCURRENT_KEYS = 32;
 /**
  * Beyond this number, the load skips requests, so that it does not overwhelm a slow machine. The
  * limit applies to each member, so that the others keep their load while one does not answer.
@@ -54,14 +54,10 @@ export class SteadyLoad {
   }
 
   async start(): Promise<void> {
-    const keys = this.#keys.values();
-    const fill = async () => {
-      for (const key of keys) {
-        await pick(this.clients).put(key, valueOf(0), WITHOUT_HURRY);
-        this.#versions.set(key, 0);
-      }
-    };
-    await Promise.all(Array.from({ length: CONCURRENT_FILLS }, fill));
+    await this.#forEachKey(async (key) => {
+      await pick(this.clients).put(key, valueOf(0), WITHOUT_HURRY);
+      this.#versions.set(key, 0);
+    });
     for (const c of this.clients) this.#watch(c).catch((error: Error) => (this.failure ??= error));
     this.#perSecond('updates', 80, (c) => this.#update(c));
     this.#perSecond('lists', 4, (c) => c.list(PREFIX + randomInt(1, 10), { limit: LIST_KEYS }));
@@ -76,9 +72,11 @@ export class SteadyLoad {
     for (const requests of this.#inFlight.values()) await Promise.all(requests);
     if (this.failure) throw this.failure;
     for (const c of this.clients) {
-      const found = new Map<string, string>();
-      for await (const { key, value } of c.scan(PREFIX, WITHOUT_HURRY)) found.set(key, value);
-      for (const [key, version] of this.#versions) requireVersion(key, version, found.get(key));
+      // A scan reads at one revision, which a slow machine can compact before the scan ends.
+      await this.#forEachKey(async (key) => {
+        const entry = await c.get(key, WITHOUT_HURRY);
+        requireVersion(key, this.#versions.get(key)!, entry?.value);
+      });
     }
     await eventually(() => {
       if (this.failure) throw this.failure;
@@ -98,6 +96,14 @@ export class SteadyLoad {
       if (succeeded >= MIN_SUCCESS * sum(Object.values(counts))) return [];
       return `VIOLATED too few ${kind} have succeeded: ${JSON.stringify(counts)}`;
     });
+  }
+
+  async #forEachKey(request: (key: string) => Promise<void>): Promise<void> {
+    const keys = this.#keys.values();
+    const work = async () => {
+      for (const key of keys) await request(key);
+    };
+    await Promise.all(Array.from({ length: CONCURRENT_KEYS }, work));
   }
 
   #perSecond(kind: string, rate: number, request: (c: Coordinator) => Promise<unknown>): void {
