@@ -124,7 +124,8 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
 
   /**
    * Reads all keys that begin with `prefix`. The entries are sorted by key, and are all read at the
-   * same revision.
+   * same revision. If that revision is compacted before the last page is read, the call rejects
+   * with the reason `COMPACTED`.
    *
    * @example
    * ```ts
