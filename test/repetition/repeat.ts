@@ -78,7 +78,7 @@ export function repeat(times: number, cases: Cases, mayReconnect = false): void 
       await until('no watch is left', () => areZero(cluster, GAUGES.slice(1)));
       await coordinator.close();
       await until('no lease is left', () => areZero(cluster, GAUGES));
-      assert.deepEqual(logger.lines, []);
+      assert.deepEqual(unexpectedLines(logger), []);
       await client.put('alive', '');
       const open = () => balancer.sockets.filter(({ destroyed }) => !destroyed);
       await until('one connection is open', () => open().length === 1);
@@ -87,6 +87,13 @@ export function repeat(times: number, cases: Cases, mayReconnect = false): void 
       }
     });
   }
+}
+
+/** A stall of one second makes close() report what it waits for. Only a hang repeats the report. */
+function unexpectedLines(logger: Log): Log['lines'] {
+  const reports = logger.with('close() is waiting for work to end or locks to be released');
+  const isRepeated = new Set(reports.map(({ holds }) => String(holds))).size < reports.length;
+  return logger.lines.filter((line) => isRepeated || !reports.includes(line));
 }
 
 /** The memory in use, without compiled code, which grows by about 1 MB as V8 optimizes a case. */
