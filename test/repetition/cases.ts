@@ -48,7 +48,7 @@ export function repeatCancelled(times: number, calls: Cases): void {
     // These callers can outrun the member. The client then resets the calls that stay unanswered.
     repeat(times, { [`a cancelled ${title}`]: cancelled }, true);
     const paced = (scene: Scene) => cancelled(scene).then(() => call(scene));
-    repeat(times / 10, { [`a cancelled ${title}, and then a completed one`]: paced });
+    repeat(times, { [`a cancelled ${title}, and then a completed one`]: paced });
   }
 }
 

@@ -16,6 +16,8 @@ const WARM_UP = 500;
 /** With 10,000 repetitions, this detects a leak of 150 bytes per call. */
 const MAX_GROWTH_BYTES = 1_500_000;
 const TIMEOUT_MS = 60_000;
+/** How often the machine may stall for a second during one test. */
+const MAX_STALLS = 3;
 /** The end of the frame with which Node.js gives up a connection: GOAWAY, ENHANCE_YOUR_CALM. */
 const GOAWAY = Buffer.from('070000000000' + '00000000' + '0000000b', 'hex');
 const GAUGES = [
@@ -73,8 +75,9 @@ export function repeat(times: number, cases: Cases, mayReconnect = false): void 
       const usedBytes = await run(WARM_UP);
       await run(times);
       await until('the memory is freed', async () => (await run(0)) < usedBytes + MAX_GROWTH_BYTES);
-      // A renewal resolves just before its stream ends.
-      await until('no listener is left', () => getEventListeners(signal, 'abort').length === 0);
+      // A renewal resolves just before its stream ends, so allow for one round trip.
+      await client.put('alive', '');
+      assert.deepEqual(getEventListeners(signal, 'abort'), []);
       await until('no watch is left', () => areZero(cluster, GAUGES.slice(1)));
       await coordinator.close();
       await until('no lease is left', () => areZero(cluster, GAUGES));
@@ -93,7 +96,8 @@ export function repeat(times: number, cases: Cases, mayReconnect = false): void 
 function unexpectedLines(logger: Log): Log['lines'] {
   const reports = logger.with('close() is waiting for work to end or locks to be released');
   const isRepeated = new Set(reports.map(({ holds }) => String(holds))).size < reports.length;
-  return logger.lines.filter((line) => isRepeated || !reports.includes(line));
+  if (isRepeated || reports.length > MAX_STALLS * CALLERS) return logger.lines;
+  return logger.lines.filter((line) => !reports.includes(line));
 }
 
 /** The memory in use, without compiled code, which grows by about 1 MB as V8 optimizes a case. */
