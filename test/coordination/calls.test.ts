@@ -77,6 +77,19 @@ test('an incomplete list throws when its coordinator is closed', async () => {
   assert.equal(seen.length, 3);
 });
 
+test('an incomplete list throws when its revision is compacted', async () => {
+  const { cluster, join } = await world();
+  const { coordinator } = join();
+  for (let key = 0; key < 10; key++) await cluster.client.put(`k/${key}`, 'v');
+  const reading = async () => {
+    for await (const { key } of coordinator.scan('k/', { pageSize: 3 })) {
+      await cluster.client.del(key);
+      await cluster.compact();
+    }
+  };
+  await assert.rejects(reading(), { code: 'CLIENT_REJECTED', reason: 'COMPACTED' });
+});
+
 test('concurrent additions to a counter take turns, and end at their own timeouts', async () => {
   const { clock, join } = await world();
   const { coordinator, channel } = join();
