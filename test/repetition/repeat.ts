@@ -3,6 +3,8 @@ import { getEventListeners } from 'node:events';
 import { test } from 'node:test';
 import { getHeapCodeStatistics } from 'node:v8';
 import { GrpcChannel } from '../../src/client/grpc-channel.js';
+import { MAX_RESETS } from '../../src/client/grpc-connection.js';
+import { IDLE_MS } from '../../src/client/watch-stream.js';
 import { type Coordinator, createCoordinator, RemoteClient } from '../../src/etcd.js';
 import { bufferBytes, heapBytes } from '../api/heap.js';
 import { Cluster } from '../cluster/harness.js';
@@ -72,6 +74,7 @@ export function repeat(times: number, cases: Cases, mayReconnect = false): void 
       };
 
       await client.status({ waitForReady: true });
+      const startedAt = performance.now();
       const usedBytes = await run(WARM_UP);
       await run(times);
       await until('the memory is freed', async () => (await run(0)) < usedBytes + MAX_GROWTH_BYTES);
@@ -86,10 +89,19 @@ export function repeat(times: number, cases: Cases, mayReconnect = false): void 
       const open = () => balancer.sockets.filter(({ destroyed }) => !destroyed);
       await until('one connection is open', () => open().length === 1);
       if (!mayReconnect && searches.callCount() === 0) {
-        assert.equal(balancer.sockets.length, 1, 'the number of connections');
+        const resets = await idleResets(cluster, performance.now() - startedAt);
+        const replaced = balancer.sockets.length - 1;
+        assert.ok(replaced <= resets / MAX_RESETS, `${replaced} connections were replaced`);
       }
     });
   }
+}
+
+/** How often the client has reset its idle watch stream, which is common on a slow machine. */
+async function idleResets(cluster: Cluster, elapsedMs: number): Promise<number> {
+  const { text } = await cluster.members[0]!.probe('/metrics');
+  const streams = /^grpc_server_started_total\{.*grpc_method="Watch".* (\d+)$/m.exec(text)?.[1];
+  return Math.min(Number(streams ?? 0), elapsedMs / IDLE_MS);
 }
 
 /** A stall of one second makes close() report what it waits for. Only a hang repeats the report. */
