@@ -98,8 +98,9 @@ async function own(
   }
 }
 
+/** Holds a shared lock for as long as the callers pause, so that they compete for the permits. */
 async function hold(begun: Begun, lock: library.Lock, permits: number): Promise<void> {
-  await own(begun, lock, permits);
+  await own(begun, lock, permits, () => sleep(randomInt(MAX_PAUSE_MS)).then(() => c.get('work')));
   await lock.release();
 }
 

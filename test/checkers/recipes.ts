@@ -12,11 +12,15 @@ import { buildGo, type Faults, pick, shuffled, Testbed } from './testbed.js';
 const APPLICATIONS = 3;
 const RECIPES = ['lock', 'semaphore', 'readWriteLock', 'election', 'once', 'counter'];
 const KINDS = ['acquire', 'release', 'fenced-write', 'complete', 'skip', 'add', 'get'];
+/** For each recipe. In a shorter history, too few callers meet to reveal a mistake reliably. */
+const MIN_OPERATIONS = 150;
 const TTL_MS = 5_000;
 /** Long enough for the leases of an application to expire, and for others to take over. */
 const OUTAGE_MS = 2 * TTL_MS;
 
 const recipeOf = ({ object }: Operation) => object.split('-')[0];
+const countOf = (recipe: string, history: readonly Operation[]) =>
+  history.filter((one) => recipeOf(one) === recipe).length;
 
 /** A process of recipes-child.ts, with its history over all restarts. */
 class Application {
@@ -77,9 +81,7 @@ export async function checkRecipes(only: string[] | undefined, parent: string): 
   await run(checker, [file]);
   const missing = KINDS.filter((kind) => !history.some((one) => one.kind === kind));
   assert.deepEqual(missing, [], 'the history lacks these operations, so it proves too little');
-  const counts = RECIPES.map(
-    (recipe) => `${recipe} ${history.filter((one) => recipeOf(one) === recipe).length}`,
-  );
+  const counts = RECIPES.map((recipe) => `${recipe} ${countOf(recipe, history)}`);
   console.log(`${history.length} operations are linearizable: ${counts.join(', ')}`);
 }
 
@@ -105,7 +107,11 @@ async function exercise(testbed: Testbed, only: string[] | undefined, folder: st
     await testbed.recovered();
     await progress();
   }
-  return applications;
+  for (;;) {
+    const history = applications.flatMap((application) => application.history);
+    if (RECIPES.every((recipe) => countOf(recipe, history) >= MIN_OPERATIONS)) return applications;
+    await progress();
+  }
 }
 
 function faultsOf(applications: readonly Application[], testbed: Testbed): Faults {
