@@ -21,7 +21,7 @@ import { ClientError } from './errors.js';
 
 /** After a short call was cancelled or has timed out, the server gets this long to answer it. */
 const RESET_DELAY_MS = 1_000;
-export const MAX_RESETS = 100;
+const MAX_RESETS = 100;
 /** HTTP/2 has stream IDs for 2^30 calls, and grpc-js does not reconnect when they run out. */
 const MAX_CALLS = 2 ** 28;
 /** The header `grpc-timeout` has at most eight digits. */

@@ -22,7 +22,7 @@ export const ALL_WATCHES = -1n;
  */
 const BACKOFF = { firstMs: 50, maxMs: 1_000 };
 /** A stream without watches stays open for this time, so that the next watch can use it. */
-export const IDLE_MS = 500;
+const IDLE_MS = 500;
 /** The maximum number of create requests in flight. */
 const MAX_CREATING = 64;
 

@@ -3,8 +3,6 @@ import { getEventListeners } from 'node:events';
 import { test } from 'node:test';
 import { getHeapCodeStatistics } from 'node:v8';
 import { GrpcChannel } from '../../src/client/grpc-channel.js';
-import { MAX_RESETS } from '../../src/client/grpc-connection.js';
-import { IDLE_MS } from '../../src/client/watch-stream.js';
 import { type Coordinator, createCoordinator, RemoteClient } from '../../src/etcd.js';
 import { bufferBytes, heapBytes } from '../api/heap.js';
 import { Cluster } from '../cluster/harness.js';
@@ -20,6 +18,9 @@ const MAX_GROWTH_BYTES = 1_500_000;
 const TIMEOUT_MS = 60_000;
 /** How often the machine may stall for a second during one test. */
 const MAX_STALLS = 3;
+// These two are not imported, so that a change of the client cannot loosen the check.
+const RESETS_PER_CONNECTION = 100;
+const WATCH_IDLE_MS = 500;
 /** The end of the frame with which Node.js gives up a connection: GOAWAY, ENHANCE_YOUR_CALM. */
 const GOAWAY = Buffer.from('070000000000' + '00000000' + '0000000b', 'hex');
 const GAUGES = [
@@ -89,19 +90,19 @@ export function repeat(times: number, cases: Cases, mayReconnect = false): void 
       const open = () => balancer.sockets.filter(({ destroyed }) => !destroyed);
       await until('one connection is open', () => open().length === 1);
       if (!mayReconnect && searches.callCount() === 0) {
-        const resets = await idleResets(cluster, performance.now() - startedAt);
+        const resets = await maxIdleResets(cluster, performance.now() - startedAt);
         const replaced = balancer.sockets.length - 1;
-        assert.ok(replaced <= resets / MAX_RESETS, `${replaced} connections were replaced`);
+        assert.ok(replaced <= resets / RESETS_PER_CONNECTION, `${replaced} new connections`);
       }
     });
   }
 }
 
-/** How often the client has reset its idle watch stream, which is common on a slow machine. */
-async function idleResets(cluster: Cluster, elapsedMs: number): Promise<number> {
+/** How often the client can have reset its idle watch stream, as it does on a slow machine. */
+async function maxIdleResets(cluster: Cluster, elapsedMs: number): Promise<number> {
   const { text } = await cluster.members[0]!.probe('/metrics');
   const streams = /^grpc_server_started_total\{.*grpc_method="Watch".* (\d+)$/m.exec(text)?.[1];
-  return Math.min(Number(streams ?? 0), elapsedMs / IDLE_MS);
+  return Math.min(Number(streams ?? 0), elapsedMs / WATCH_IDLE_MS);
 }
 
 /** A stall of one second makes close() report what it waits for. Only a hang repeats the report. */
