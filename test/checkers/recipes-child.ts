@@ -12,7 +12,15 @@ export interface Operation {
   readonly object: string;
   /** `refused` withdraws an operation that certainly had no effect. */
   readonly kind:
-    'acquire' | 'release' | 'fenced-write' | 'complete' | 'skip' | 'add' | 'get' | 'refused';
+    | 'acquire'
+    | 'release'
+    | 'fenced-write'
+    | 'complete'
+    | 'skip'
+    | 'succeed'
+    | 'add'
+    | 'get'
+    | 'refused';
   readonly client: number;
   /** Microseconds on the monotonic clock, which all processes of a machine share. */
   readonly call: number;
@@ -22,6 +30,10 @@ export interface Operation {
   readonly permits?: number;
   readonly amount?: number;
   readonly value?: number;
+  /** The ticks of the job are numbered consecutively. */
+  readonly tick?: number;
+  readonly attempt?: number;
+  readonly lastCompleted?: number;
 }
 
 export interface Settings {
@@ -29,6 +41,8 @@ export interface Settings {
   readonly file: string;
   readonly index: number;
   readonly ttlMs: number;
+  /** After SIGUSR2, the next work of the job blocks the event loop for this long. */
+  readonly blockMs: number;
 }
 
 /** Several, because callers in one process must exclude each other too. */
@@ -41,12 +55,15 @@ const MAX_PAUSE_MS = 400;
 const ONCE_PERIOD_MS = 500;
 /** Each addition with an unknown outcome can double the time to check its counter. */
 const COUNTER_PERIOD_MS = 15_000;
+const TICK_MS = 500;
+const ITEMS = ['a', 'b', 'c'];
+const ITEM_PERIOD_MS = 1_500;
 const WORK_FAILED = new Error('the work has failed on purpose');
 
 // The built library, in the format in which plant.cjs can change it.
 const require = createRequire(import.meta.url);
 const { connect } = require('../../dist/commonjs/client.js') as typeof library;
-const { endpoints, file, index, ttlMs } = JSON.parse(process.argv[2]!) as Settings;
+const { endpoints, file, index, ttlMs, blockMs } = JSON.parse(process.argv[2]!) as Settings;
 const c = await connect({ endpoints, logger: console, defaultTimeoutMs: 15_000 });
 
 const now = () => Number(process.hrtime.bigint() / 1000n);
@@ -59,7 +76,7 @@ function record(...operations: Operation[]): void {
   appendFileSync(file, operations.map((one) => `${JSON.stringify(one)}\n`).join(''));
 }
 
-type Begun = Pick<Operation, 'object' | 'client' | 'call'>;
+type Begun = Pick<Operation, 'object' | 'client' | 'call' | 'tick' | 'attempt' | 'lastCompleted'>;
 const begin = (object: string, client: number): Begun => ({ object, client, call: now() });
 const pending = (begun: Begun, kind: Operation['kind']) => ({ ...begun, kind, id: randomUUID() });
 const ended = (begun: Begun, kind: Operation['kind']) => ({
@@ -79,7 +96,7 @@ function ignoreExpected(error: unknown): void {
  */
 async function own(
   begun: Begun,
-  claim: { readonly token: number; readonly signal: AbortSignal },
+  claim: { readonly token: number; readonly signal: { readonly aborted: boolean } },
   permits = 1,
   work: () => Promise<unknown> = () => c.get('work'),
 ): Promise<void> {
@@ -104,9 +121,9 @@ async function hold(begun: Begun, lock: library.Lock, permits: number): Promise<
   await lock.release();
 }
 
-/** Ignores the lock's signal, like an owner that was paused just after checking it. */
-async function writeFenced({ key, token }: library.Lock, client: number): Promise<void> {
-  const begun = begin('lock', client);
+/** Ignores the claim's signal, like an owner that was paused just after checking it. */
+async function writeFenced({ key, token }: library.Claim, owner: Begun): Promise<void> {
+  const begun = begin(owner.object, owner.client);
   const { succeeded } = await c.txn({
     if: [{ key, createRevision: token }],
     then: [{ put: 'protected', value: String(token) }],
@@ -119,9 +136,9 @@ let earlierLock: library.Lock | undefined;
 async function useLock(client: number): Promise<void> {
   const begun = begin('lock', client);
   const write = async (lock: library.Lock) => {
-    await writeFenced(lock, client);
+    await writeFenced(lock, begun);
     // This write has an outdated token, so it must fail.
-    if (earlierLock) await writeFenced(earlierLock, client);
+    if (earlierLock) await writeFenced(earlierLock, begun);
     earlierLock = lock;
   };
   await c.withLock('lock', (lock) => own(begun, lock, 1, () => write(lock)), lockOptions());
@@ -183,6 +200,89 @@ async function useCounter(client: number): Promise<void> {
   }
 }
 
+/** Deletes the key of a claim, as the expiry of its lease would. Faults do that too rarely. */
+async function forfeit({ key, token }: library.Claim): Promise<void> {
+  const deletion = c.txn({ if: [{ key, createRevision: token }], then: [{ delete: key }] });
+  await deletion.catch(ignoreExpected);
+}
+
+/** Continues the work after its claim was lost, while another process takes over. */
+async function outlive(begun: Begun, claim: library.Claim): Promise<void> {
+  await sleep(randomInt(MAX_PAUSE_MS));
+  await writeFenced(claim, begun).catch(ignoreExpected);
+}
+
+/** The library only logs the errors of background work. This ends the process instead. */
+const onError = (error: Error) => process.nextTick(ignoreExpected, error);
+
+function startJob(client: number): void {
+  let mustBlock = false;
+  process.on('SIGUSR2', () => (mustBlock = true));
+  const numberOf = (tick?: Date) => Math.floor(Number(tick ?? 0) / TICK_MS);
+  // The application makes no call for a claim, so it counts from the start of the previous work.
+  let waiting = begin('job', client);
+  const work = async (run: library.JobRun) => {
+    const { token, attempt } = run;
+    const tick = numberOf(run.tick);
+    const begun = { ...waiting, tick, attempt, lastCompleted: numberOf(run.lastCompletedTick) };
+    waiting = begin('job', client);
+    await own(begun, run, 1, () => {
+      if (mustBlock) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, blockMs);
+      mustBlock = false;
+      return writeFenced(run, begun);
+    });
+    const isForfeited = randomInt(4) === 0;
+    if (isForfeited) await forfeit(run);
+    if (isForfeited || run.signal.aborted) await outlive(begun, run);
+    if (randomInt(3) === 0) throw WORK_FAILED;
+    record({ ...ended(begin('job', client), 'succeed'), token, tick, attempt });
+  };
+  const schedule = (after: Date) => new Date((numberOf(after) + 1) * TICK_MS);
+  // With these options, the job may leave out no tick.
+  const options = { catchUp: 'all', maxAttempts: 1_000, backoffMs: 1 } as const;
+  c.job('job', schedule, work, { ...options, ttlMs, onError });
+}
+
+/** An item that must move still belongs to its owner until the work has ended. */
+function isLost(assigned: library.AssignedItem): boolean {
+  if (!assigned.signal.aborted) return false;
+  try {
+    assigned.throwIfLost();
+    return false;
+  } catch {
+    return true;
+  }
+}
+
+function startAssignment(client: number): void {
+  const waiting = new Map(ITEMS.map((item) => [item, begin(`assign-${item}`, client)]));
+  const work = async (assigned: library.AssignedItem) => {
+    const { item, token } = assigned;
+    const begun = waiting.get(item)!;
+    waiting.set(item, begin(begun.object, client));
+    const isForfeited = randomInt(4) === 0;
+    const signal = {
+      get aborted() {
+        return isLost(assigned);
+      },
+    };
+    await own(begun, { token, signal }, 1, async () => {
+      await writeFenced(assigned, begun);
+      while (!isForfeited && !assigned.signal.aborted) await sleep(POLL_MS);
+      // Some work stops so slowly that the next owner is already waiting for the item.
+      await sleep(randomInt(3) === 0 ? 2 * ITEM_PERIOD_MS : randomInt(MAX_PAUSE_MS));
+    });
+    if (isForfeited) await forfeit(assigned);
+    if (isForfeited || signal.aborted) await outlive(begun, assigned);
+  };
+  const assignment = c.assign('assign', ITEMS, work, { ttlMs, onError });
+  // The processes pass the items around. Sometimes one of them competes for all items.
+  setInterval(() => {
+    const turn = (Math.floor(Date.now() / ITEM_PERIOD_MS) + index) % ITEMS.length;
+    assignment.update(randomInt(4) === 0 ? ITEMS : [ITEMS[turn]!]);
+  }, ITEM_PERIOD_MS);
+}
+
 async function repeat(use: (client: number) => Promise<void>, client: number): Promise<never> {
   for (;;) {
     await use(client).catch(ignoreExpected);
@@ -195,3 +295,5 @@ for (const use of [useLock, useSemaphore, useReadWriteLock, useOnce, useCounter]
 }
 // A coordinator has only one candidate for an election.
 void repeat(useElection, index * CALLERS);
+startJob(index * CALLERS);
+startAssignment(index * CALLERS);

@@ -10,8 +10,17 @@ import type { Operation, Settings } from './recipes-child.js';
 import { buildGo, type Faults, pick, shuffled, Testbed } from './testbed.js';
 
 const APPLICATIONS = 3;
-const RECIPES = ['lock', 'semaphore', 'readWriteLock', 'election', 'once', 'counter'];
-const KINDS = ['acquire', 'release', 'fenced-write', 'complete', 'skip', 'add', 'get'];
+const RECIPES = [
+  'lock',
+  'semaphore',
+  'readWriteLock',
+  'election',
+  'once',
+  'counter',
+  'job',
+  'assign',
+];
+const KINDS = ['acquire', 'release', 'fenced-write', 'complete', 'skip', 'succeed', 'add', 'get'];
 /** For each recipe. In a shorter history, too few callers meet to reveal a mistake reliably. */
 const MIN_OPERATIONS = 150;
 const TTL_MS = 5_000;
@@ -94,7 +103,8 @@ async function exercise(testbed: Testbed, only: string[] | undefined, folder: st
   }
   const applications = Array.from({ length: APPLICATIONS }, (_, index) => {
     const rotated = [...endpoints.slice(index), ...endpoints.slice(0, index)];
-    return new Application(testbed, folder, { endpoints: rotated, index, ttlMs: TTL_MS });
+    const settings = { endpoints: rotated, index, ttlMs: TTL_MS, blockMs: OUTAGE_MS };
+    return new Application(testbed, folder, settings);
   });
   const progress = () => Promise.all(applications.map((application) => application.progress()));
   const faults = { ...testbed.faults, ...faultsOf(applications, testbed) };
@@ -128,6 +138,12 @@ function faultsOf(applications: readonly Application[], testbed: Testbed): Fault
       application.process.signal('SIGSTOP');
       await sleep(OUTAGE_MS);
       application.process.signal('SIGCONT');
+    },
+    async 'block the work of a job'() {
+      const application = pick(applications);
+      application.process.signal('SIGUSR2');
+      await application.progress();
+      await sleep(OUTAGE_MS);
     },
     'cut off an application': cutOff,
     async 'cut off an application and the leader'() {

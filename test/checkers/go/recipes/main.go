@@ -26,6 +26,8 @@ type operation struct {
 	Return, Value *int64
 	Token, Amount int64
 	Permits       int
+	// Ticks are numbered consecutively. These fields are zero outside of a job.
+	Tick, Attempt, LastCompleted int64
 }
 
 type owner struct {
@@ -34,18 +36,42 @@ type owner struct {
 	permits int
 }
 
-// state is the state of one lock, semaphore, election, `once` key or counter.
+// state is the state of one lock, semaphore, election, `once` key, counter, job or assigned item.
 type state struct {
 	owners    []owner
 	lastToken int64
 	isDone    bool
 	count     int64
+	run       run
+}
+
+// run is the latest attempt of a job.
+type run struct {
+	tick, attempt int64
+	// Whether the work of any attempt of this tick has returned.
+	hasSucceeded bool
+}
+
+// begin returns whether the attempt o may follow r, and the job's next state.
+func (r run) begin(o operation) (bool, run) {
+	isOpen := o.Tick > o.LastCompleted
+	if o.Tick == r.tick {
+		return isOpen && o.Attempt > r.attempt, run{o.Tick, o.Attempt, r.hasSucceeded}
+	}
+	isNext := r.tick == 0 || (r.hasSucceeded && o.Tick == r.tick+1)
+	return isOpen && isNext, run{o.Tick, o.Attempt, false}
 }
 
 // step is the specification. It returns whether the operation is allowed, and the next state.
 func step(s state, o operation) (bool, state) {
 	switch o.Kind {
 	case "acquire":
+		if o.Tick != 0 {
+			var isDue bool
+			if isDue, s.run = s.run.begin(o); !isDue {
+				return false, s
+			}
+		}
 		isNewest := o.Token > s.lastToken
 		s.lastToken = o.Token
 		s.owners = append(slices.Clone(s.owners), owner{o.Token, o.Permits})
@@ -63,6 +89,9 @@ func step(s state, o operation) (bool, state) {
 		return true, s
 	case "skip":
 		return s.isDone, s
+	case "succeed":
+		s.run.hasSucceeded = s.run.hasSucceeded || o.Tick == s.run.tick
+		return true, s
 	case "add":
 		s.count += o.Amount
 		return o.Value == nil || *o.Value == s.count, s
@@ -78,6 +107,9 @@ var specification = porcupine.Model{
 	Equal: reflect.DeepEqual,
 	DescribeOperation: func(input, _ any) string {
 		o := input.(operation)
+		if o.Tick != 0 {
+			return fmt.Sprintf("%s(%d), tick %d, attempt %d", o.Kind, o.Token, o.Tick, o.Attempt)
+		}
 		if o.Value != nil {
 			return fmt.Sprintf("%s(%d) = %d", o.Kind, o.Amount, *o.Value)
 		}
