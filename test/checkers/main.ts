@@ -3,6 +3,7 @@ import yargs from 'yargs';
 import { Running } from '../cli/processes.js';
 import { missing, workFolder } from '../clients/programs.js';
 import { MISTAKES, plant } from './mistakes.js';
+import { checkMutants, RELATED_TESTS } from './mutants.js';
 import { checkRecipes } from './recipes.js';
 import { checkRobustness, CLUSTERS, TRAFFIC } from './robustness.js';
 import { soak } from './soak.js';
@@ -77,6 +78,23 @@ try {
       'Plants each mistake, and requires that its checker finds it',
       { only: someOf(mistakes, 'the mistakes to plant') },
       ({ only }) => findMistakes(only),
+    )
+    .command(
+      'mutants',
+      "Runs the library's tests on random mutants from StrykerJS",
+      {
+        seed: { default: 1, describe: 'decides the sample' },
+        count: { default: 100, describe: 'the size of the sample' },
+        only: { type: 'string', array: true, describe: 'FILE[:LINE[:NUMBER]] instead of a sample' },
+        tests: {
+          type: 'string',
+          array: true,
+          default: RELATED_TESTS,
+          describe: 'test folders and files',
+        },
+        concurrency: { default: 2, describe: 'how many test files run at a time' },
+      },
+      (options) => checkMutants(options, folder),
     )
     .demandCommand(1, 'name a check; --help lists them')
     .version(false)
