@@ -3,7 +3,7 @@ import { afterEach, beforeEach, test } from 'node:test';
 import { ChannelError } from '../../src/client/channel.js';
 import { ClusterClient } from '../../src/client/cluster-client.js';
 import { ClientError } from '../../src/client/errors.js';
-import { MaintenanceService } from '../../src/rpc/generated/etcdserverpb.js';
+import { AuthService, MaintenanceService } from '../../src/rpc/generated/etcdserverpb.js';
 import { ManualClock } from '../manual-clock.js';
 import { ScriptedChannel } from './scripted-channel.js';
 
@@ -46,6 +46,10 @@ async function within<T>(ms: number, call: Promise<T>): Promise<T> {
 test('sends calls to all endpoints in turn', async () => {
   for (let count = 0; count < 6; count++) await within(0, client.put('k', 'v'));
   assert.deepEqual(asked(), [2, 2, 2]);
+});
+
+test('the error for an unknown option names the method', async () => {
+  await assert.rejects(async () => client.del('k', { unknown: true } as object), /\bdel\b/);
 });
 
 test('an endpoint that does not connect delays only the first call, by 200 ms', async () => {
@@ -277,6 +281,19 @@ test('concurrent calls share one authentication, and are repeated when their tok
   });
 });
 
+test('logs in with the name and the password, and a broken login applies no write', async () => {
+  client = new ClusterClient([members[0]], { clock, auth: { username: 'alice', password: 'pw' } });
+  const logins = new Set<string>();
+  members[0].answer = (_call, request) => {
+    const { name, password } = AuthService.Authenticate.request.decode(Buffer.from(request));
+    logins.add(`${name} ${password}`);
+    return failing(14, 'the connection broke')();
+  };
+  const put = client.put('k', 'v', {}, { timeoutMs: 1_000 });
+  await assert.rejects(within(2_000, put), { maybeApplied: false });
+  assert.deepEqual([...logins], ['alice pw']);
+});
+
 test('sends a given token without authenticating, and fails when it is rejected', async () => {
   const tokens = issueTokens();
   const alice = new ClusterClient(members, { clock, auth: { token: 'jwt' } });
@@ -331,6 +348,18 @@ test('a burst that takes longer than the default timeout succeeds', async () => 
   members[0].answer = () => clock.sleep(400).then(success);
   client = new ClusterClient([members[0]], { clock });
   await within(8_000, Promise.all(Array.from({ length: 4_000 }, () => client.put('k', 'v'))));
+});
+
+test('an endpoint that was down is used again even if it rejects the probe', async () => {
+  const [member] = members;
+  member.state = 'refuses';
+  await within(0, client.put('k', 'v'));
+  member.state = 'up';
+  const isProbe = ({ path }: { path: string }) => path === MaintenanceService.Status.path;
+  const reject = failing(3, 'etcdserver: user name is empty');
+  member.answer = (call) => (isProbe(call) ? reject() : success());
+  for (let count = 0; count < 9; count++) await within(1_000, client.put('k', 'v'));
+  assert.ok(member.calls.some((call) => !isProbe(call)));
 });
 
 test('calls that wait for a frozen member go to another one', async () => {

@@ -48,6 +48,26 @@ test('adds only one listener to a signal that many calls share', async (t) => {
   assert.equal(getEventListeners(signal, 'abort').length, 1);
 });
 
+test('new calls wait while a suspect connection is checked, which stays if it works', async (t) => {
+  const channel = new GrpcChannel((await serveTest()).hostAndPort);
+  t.after(() => channel.close());
+  const echo = () => channel.unary({ ...call, path: ECHO }, Buffer.from('x'));
+  await channel.ready(60_000);
+  await echo();
+  let isReplaced = false;
+  channel.reconnect(() => (isReplaced = true));
+  assert.equal(channel.isConnected, false);
+  await channel.ready(60_000);
+  await echo();
+  assert.deepEqual([channel.isConnected, isReplaced], [true, false]);
+});
+
+test('names the TLS file that it cannot read', async (t) => {
+  const channel = new GrpcChannel((await serveTest()).hostAndPort, { caFile: 'missing.pem' });
+  t.after(() => channel.close());
+  await assert.rejects(channel.ready(60_000), /missing\.pem/);
+});
+
 test('close() ends the sockets that wait for the handshake of a frozen member', async (t) => {
   const sockets: Socket[] = [];
   const server = createServer((socket) =>

@@ -324,3 +324,12 @@ test('a watch that breaks the stream, or has an empty range, does not end the ot
   await clock.run(0);
   assert.deepEqual([reader.isOver, startOf(other.newest)], [false, 6]);
 });
+
+test('requestProgress() does nothing after the watch was closed', async () => {
+  const { reader, stream } = await watching();
+  reader.watch.close();
+  await clock.run(0);
+  stream.look();
+  reader.watch.requestProgress();
+  assert.deepEqual(stream.look(), []);
+});

@@ -168,6 +168,22 @@ test('other keys do not disturb an item, and a key in its reserved range is repo
   assert.equal(owned.size, 2);
 });
 
+test('a foreign key of an item is reported even if it has a lease', async () => {
+  const { clock, join } = await world();
+  const { coordinator } = join();
+  const almostLabel = JSON.stringify({ pid: 1, since: new Date(0) });
+  await coordinator.put('a/@raftkv/assign/items/x', almostLabel, { ttlMs: 60_000 });
+  const errors: string[] = [];
+  coordinator.assign('a', ['x'], () => 0, { onError: (error) => errors.push(codeOf(error)) });
+  await clock.run(500);
+  assert.deepEqual(errors, ['COORDINATION_BAD_VALUE']);
+});
+
+test('the error for an item that is too long names the limit', async () => {
+  const { coordinator } = (await world()).join();
+  assert.throws(() => coordinator.assign('a', ['x'.repeat(1_001)], () => 0), /at most 1000 char/);
+});
+
 test('holder() names the owner of an item', async () => {
   const { owners, start, run } = await replicas();
   const { coordinator } = start(['eu/x']);

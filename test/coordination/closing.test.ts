@@ -139,3 +139,9 @@ test('close() ends although the application keeps taking locks that overlap', as
   assert.equal(closing.isPending, false);
   for (const { error } of ends) assert.equal(codeOf(error), 'COORDINATION_CLOSED');
 });
+
+test('disposing of a mirror closes it', async () => {
+  const mirror = await (await world()).join().coordinator.mirror('flags/');
+  await mirror[Symbol.asyncDispose]();
+  assert.equal(mirror.signal.aborted, true);
+});

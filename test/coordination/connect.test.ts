@@ -29,3 +29,9 @@ test('connect rejects invalid endpoints, and with the reason of its signal', asy
     reason,
   );
 });
+
+test('connect rejects TLS options that mix PEM data and files', async () => {
+  const endpoints = ['127.0.0.1:1'];
+  const mixed = { ca: 'text', certFile: 'client.pem', keyFile: 'client-key.pem' };
+  await assert.rejects(connect({ endpoints, tls: mixed }), /all as PEM data or all as file paths/);
+});

@@ -126,6 +126,19 @@ test('failures are retried with increasing backoff, and after a fix the job catc
   );
 });
 
+test('runNow is refused when 1,000 ticks are pending', async () => {
+  const { clock, cluster, start } = await replicas();
+  const { job } = start();
+  await clock.run(1_000);
+  await job.close();
+  // Each call of runNow reads all pending ticks, so the test writes most of them itself.
+  const keyOf = (count: number) => `j/@raftkv/job/active/ticks/${minute(count).toISOString()}`;
+  await Promise.all(minutes(1, 999).map((one) => cluster.client.put(keyOf(one), '{"attempts":0}')));
+  await job.runNow();
+  await clock.run(1);
+  await assert.rejects(job.runNow(), { code: 'COORDINATION_CONFLICT', retryable: true });
+});
+
 test('a job keeps only the latest 100 failed ticks', async () => {
   const { clock, start, outage } = await replicas({ maxAttempts: 1 });
   await outage(120 * MINUTE_MS);

@@ -23,6 +23,7 @@ test('renews a lease after each third of its TTL until it is closed', async () =
   await lease.close();
   assert.equal(cluster.leases.size, 0);
   assert.equal(codeOf(lease.signal.reason), 'COORDINATION_LEASE_LOST');
+  assert.throws(() => lease.throwIfLost(), /was closed/);
 });
 
 test('uses the TTL of the server if the requested one is below the minimum', async () => {
@@ -50,6 +51,16 @@ for (const fate of ['noLeader', 'stuck'] as const) {
     assert.equal(lease.signal.aborted, true, 'a lost lease stays lost');
   });
 }
+
+test('a put that fails does not revoke the lease that it was given', async () => {
+  const { clock, cluster, join } = await world();
+  const { coordinator } = join();
+  const lease = await leaseOf(coordinator, 10_000);
+  await coordinator.put('k', 'first', { lease });
+  await assert.rejects(coordinator.put('k', 'second', { lease, ifAbsent: true }));
+  await clock.run(10_000);
+  assert.deepEqual([lease.signal.aborted, await cluster.keys()], [false, ['k']]);
+});
 
 test('a lease survives a time without a leader', async () => {
   const { clock, join } = await world();
@@ -147,4 +158,13 @@ test('close() ends in time if no member answers, and leaves no timer', async () 
   assert.equal(client.closed.aborted, true);
   await settle();
   assert.equal(clock.sleepers, 0);
+});
+
+test('the warning about a lost lease names the lock with its namespace', async () => {
+  const { clock, log, join } = await world();
+  const { coordinator, channel } = join();
+  await coordinator.namespace('app/').lock('l');
+  channel.fate = () => 'stuck';
+  await clock.run(10_000);
+  assert.equal(log.with('lost a lease')[0]?.['holds'], 'app/l');
 });
