@@ -14,8 +14,11 @@ import {
 import { MESSAGE_PREFIX_BYTES } from './incoming-messages.js';
 import type { Output } from './output.js';
 
-/** How much one call may send before the next call gets its turn. */
-const MAX_BYTES_PER_ROUND = 4 * MAX_FRAME_BYTES;
+/**
+ * How much one call may send before the next call gets its turn. This is less than a client's usual
+ * window update, so that a large response leaves room in each update for a lease renewal.
+ */
+const MAX_BYTES_PER_ROUND = MAX_FRAME_BYTES;
 
 export interface SendingCall {
   readonly id: number;

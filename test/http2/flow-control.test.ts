@@ -66,6 +66,16 @@ test('all streams share the connection window', async () => {
   }
 });
 
+test('a large reply does not take a whole update of the default connection window', async () => {
+  const client = await dialLarge();
+  const settings = frame(SETTINGS, 0, 0, setting(4, 2 ** 30));
+  client.send(opening, settings, callOf(1, LARGE), callOf(3, LARGE), callOf(5, '/no/Such'));
+  await client.outcome(5);
+  client.send(frame(WINDOW_UPDATE, 0, 0, uint32(32_768)));
+  await client.until(() => received(client, 1) + received(client, 3) === 65_535 + 32_768);
+  assert.ok(received(client, 3) > 0);
+});
+
 test('SETTINGS_INITIAL_WINDOW_SIZE changes the windows of open streams, even below zero', async () => {
   const client = await dialLarge();
   client.send(opening, frame(WINDOW_UPDATE, 0, 0, uint32(2 ** 30)), callOf(1, LARGE));
