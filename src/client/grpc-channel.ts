@@ -22,6 +22,7 @@ import {
 } from './errors.js';
 import { GrpcConnection } from './grpc-connection.js';
 import { FIRST_ADDRESS, SOCKET_SIGNAL, toGrpcTarget } from './grpc-resolver.js';
+import { adaptReceiveWindow } from './receive-window.js';
 import { createTlsSource, type TlsOptions } from './tls-options.js';
 
 /**
@@ -145,10 +146,12 @@ export class GrpcChannel implements Channel {
   }
 
   unary(call: ChannelCall, request: Uint8Array): Promise<Buffer> {
+    adaptReceiveWindow(this.#connection.channel);
     return this.#connection.unary(call, request);
   }
 
   stream(call: ChannelCall, listener: ChannelStreamListener): ChannelStream {
+    adaptReceiveWindow(this.#connection.channel);
     return this.#connection.stream(call, listener);
   }
 

@@ -1,3 +1,4 @@
+import { SystemClock } from '../lib/clock.js';
 import type { Bytes, CallOptions, GetRequestOptions, GetResponse, KeyValue } from './types.js';
 
 export function toBuffer(bytes: Bytes): Buffer {
@@ -32,20 +33,28 @@ export function prefixRange(prefix: Bytes): { readonly key: Buffer; readonly ran
     : { key: toBuffer(prefix), rangeEnd: prefixEnd(prefix) };
 }
 
-/** The number of keys per page adapts so that the page size stays between these two limits. */
-const SMALL_PAGE_BYTES = 1024 * 1024;
-const LARGE_PAGE_BYTES = 4 * 1024 * 1024;
+/** Each page costs a round trip, so pages grow until they reach this size or this duration. */
+const PAGE_BYTES = 4 * 1024 * 1024;
+const PAGE_MS = 1_000;
+/** Pages grow in steps, because later keys may have larger values. */
+const MAX_PAGE_GROWTH = 4;
 export const FIRST_PAGE_KEYS = 100;
 const MAX_PAGE_KEYS = 10_000;
 
-/**
- * Returns how many keys to request for the next page. `keys` is the number of keys that the
- * previous request asked for, and `kvs` is what that request returned.
- */
-export function nextPageKeys(keys: number, kvs: readonly KeyValue[], most = MAX_PAGE_KEYS): number {
+const clock = new SystemClock();
+
+/** Returns how many keys to request after a full page with `kvs`, which took `elapsedMs`. */
+export function nextPageKeys(
+  kvs: readonly KeyValue[],
+  elapsedMs: number,
+  most = MAX_PAGE_KEYS,
+): number {
+  const keys = kvs.length;
   const bytes = kvs.reduce((sum, { key, value }) => sum + key.length + value.length, 0);
-  if (bytes > LARGE_PAGE_BYTES) return Math.ceil(keys / 2);
-  return bytes < SMALL_PAGE_BYTES ? Math.min(keys * 2, most) : keys;
+  const bySize = (keys * PAGE_BYTES) / bytes;
+  // The delay may be that of a busy member, which ever smaller pages would only make worse.
+  const byTime = Math.max((keys * PAGE_MS) / Math.max(elapsedMs, 1), FIRST_PAGE_KEYS);
+  return Math.ceil(Math.min(keys * MAX_PAGE_GROWTH, bySize, byTime, most));
 }
 
 /** The part of a client that {@link pagesOf} needs. */
@@ -69,11 +78,13 @@ export async function* pagesOf(
   let from = key;
   let left = options.limit || Infinity;
   for (let keys = Math.min(FIRST_PAGE_KEYS, maxPageKeys); ;) {
+    const sentAt = clock.now();
     const page = await client.get(
       from,
       { ...options, rangeEnd, revision, limit: Math.min(keys, left) },
       call,
     );
+    const elapsedMs = clock.now() - sentAt;
     yield page;
     const last = page.kvs.at(-1);
     left -= page.kvs.length;
@@ -81,6 +92,6 @@ export async function* pagesOf(
     revision ||= page.header.revision;
     if (options.sortOrder === 'DESCEND') rangeEnd = last.key;
     else from = Buffer.concat([last.key, ZERO_BYTE]);
-    keys = nextPageKeys(keys, page.kvs, maxPageKeys);
+    keys = nextPageKeys(page.kvs, elapsedMs, maxPageKeys);
   }
 }

@@ -45,7 +45,7 @@ const READ: Rules<ReadOptions> = { serializable: is.boolean, revision: is.intege
 
 /** The options of {@link Coordinator.list}. `timeoutMs` applies to each page. */
 export interface ListOptions extends ReadOptions {
-  /** The maximum number of keys per request. Default: 1000. */
+  /** The maximum number of keys per request. Default: 10,000. */
   readonly pageSize?: number | undefined;
   /** The maximum number of keys in total. Default: no limit. */
   readonly limit?: number | undefined;
@@ -100,8 +100,6 @@ export interface DeleteResult {
   /** The revision of the cluster after the call. */
   readonly revision: number;
 }
-
-const DEFAULT_PAGE_SIZE = 1_000;
 
 /** Reads and writes the keys of a namespace. {@link Coordinator} documents the methods. */
 export class KeyStore<T, Input> {
@@ -206,7 +204,7 @@ export class KeyStore<T, Input> {
     keysOnly = false,
   ): AsyncIterable<Item> {
     const { context } = this;
-    const { pageSize = DEFAULT_PAGE_SIZE, limit = Infinity, order } = options;
+    const { pageSize, limit = Infinity, order } = options;
     const { timeoutMs = context.defaultTimeoutMs(), revision = 0, serializable = false } = options;
     const { key, rangeEnd } = prefixRange(prefix);
     // NONE returns keys in ascending order without the cost of sorting.

@@ -22,7 +22,9 @@ test('only keys with the prefix are between a prefix and its end', () => {
   );
 });
 
-test('reads a large range in pages at one revision, with more keys per page while they are small', async () => {
+test('reads a large range in pages at one revision, with more keys per page while they are small', async (t) => {
+  const now = performance.now();
+  t.mock.method(performance, 'now', () => now);
   const keys = Array.from({ length: 1_000 }, (_, number) =>
     Buffer.from(`k${String(number).padStart(4, '0')}`),
   );
@@ -51,8 +53,7 @@ test('reads a large range in pages at one revision, with more keys per page whil
   assert.deepEqual(read, keys);
   assert.deepEqual(limits, [
     [100, 0],
-    [200, 7],
     [400, 7],
-    [800, 7],
+    [1600, 7],
   ]);
 });

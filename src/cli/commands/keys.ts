@@ -131,9 +131,11 @@ const get = defineCommand({
     let hasKeys = false;
     await withClient(globals, async (client) => {
       for (;;) {
+        const sentAt = performance.now();
         const response = await client.call(KVService.Range, part, {
           requireLeader: !range.serializable,
         });
+        const elapsedMs = performance.now() - sentAt;
         const { header, kvs, count, more } = response;
         hasKeys ||= range.countOnly ? count > 0 : kvs.length > 0;
         const lines = keyLines(kvs, globals, isValueOnly);
@@ -144,7 +146,7 @@ const get = defineCommand({
           ...part,
           key: `${keyOf(last.key)}\0`,
           revision: part.revision || header.revision,
-          limit: nextPageKeys(part.limit, kvs),
+          limit: nextPageKeys(kvs, elapsedMs),
         };
       }
     });
