@@ -180,6 +180,11 @@ export class LeaseTable {
     return this.#leases.size;
   }
 
+  /** The number of leases per owner. The empty name counts the leases without an owner. */
+  get countsByOwner(): ReadonlyMap<string, number> {
+    return this.#owned;
+  }
+
   /** The estimated memory use of all leases and their key attachments. */
   get memoryBytes(): number {
     return LEASE_MEMORY_BYTES * this.#leases.size + ATTACHED_KEY_BYTES * this.#leaseByKey.size;

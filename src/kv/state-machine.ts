@@ -8,6 +8,7 @@ import {
   AuthStore,
   type AuthView,
   decodeAuthRecord,
+  ROOT,
 } from './auth/auth-store.js';
 import { type CallerPermissions, callerPermissions } from './auth/caller-permissions.js';
 import type { Credentials } from './auth/permissions.js';
@@ -200,6 +201,17 @@ export class KvStateMachine {
 
   get leases(): Pick<LeaseTable, 'size' | 'find' | 'all' | 'onGranted' | 'granted' | 'removed'> {
     return this.#mvcc.leases;
+  }
+
+  /** The largest number of leases of any user to whom the per-user lease limit applies. */
+  get mostLeasesPerUser(): number {
+    const { auth } = this.#tables;
+    if (!auth.isEnabled) return 0;
+    let most = 0;
+    for (const [user, count] of this.#mvcc.leases.countsByOwner) {
+      if (user !== '' && !auth.hasRole(user, ROOT)) most = Math.max(most, count);
+    }
+    return most;
   }
 
   get auth(): AuthView & { listener: AuthListener | null } {

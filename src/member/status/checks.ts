@@ -52,7 +52,7 @@ export interface Cluster extends Reports {
  * metrics use this function, because they are based on the local member's status alone.
  */
 export function checkReports(cluster: Reports): Finding[] {
-  return [alarms, ownReports, backups].flatMap((check) => [...check(cluster)]);
+  return [replicatedState, ownReports, backups].flatMap((check) => [...check(cluster)]);
 }
 
 export function checkCluster(cluster: Cluster): Finding[] {
@@ -74,10 +74,15 @@ function bestInformed(reports: readonly Report[]): MemberStatus | undefined {
   )[0]?.status;
 }
 
-function* alarms({ members, reports }: Reports): Generator<Finding> {
+/** Whether every member reports this finding, so that it should be shown only once. */
+function isReplicated({ subject }: Finding): boolean {
+  return subject === 'alarms' || subject === 'leases';
+}
+
+function* replicatedState({ members, reports }: Reports): Generator<Finding> {
   const status = bestInformed(reports);
   if (status === undefined) return;
-  yield* status.findings.filter(({ subject }) => subject === 'alarms');
+  yield* status.findings.filter(isReplicated);
   yield* alarmFinding('DIVERGED', status.divergedIds, members);
   if (status.automaticRestore) {
     const { timeMs, backup, keys } = status.automaticRestore;
@@ -111,7 +116,7 @@ function* ownReports({ reports }: Reports): Generator<Finding> {
     // The Status call of the etcd API reports only error texts. Turn those texts into findings.
     const all =
       findings.length > 0 ? findings : errors.map((text) => finding('REPORTED_ERROR', text));
-    for (const own of all.filter(({ subject }) => subject !== 'alarms')) {
+    for (const own of all.filter((one) => !isReplicated(one))) {
       const memberIds = [member.id, ...own.memberIds];
       yield { ...own, memberIds, message: `${shownName(member)}: ${own.message}` };
     }

@@ -15,7 +15,7 @@ import { toMemberRecords } from '../membership/reconfiguration.js';
 import { checkReports, CONNECT_SECONDS, discovery, listNames } from './checks.js';
 import { finding } from './findings.js';
 import { currentHealth, type HealthCheck } from './health-check.js';
-import { etcdErrors, ownFindings } from './own-findings.js';
+import { checkLeaseLimit, etcdErrors, ownFindings } from './own-findings.js';
 
 /** Estimated size of the stored data that `kv.bytes` does not count. */
 const BESIDE_RECORDS_BYTES = 4 * 1024;
@@ -223,6 +223,7 @@ export class StatusReporter {
       this.undiscoveredIds,
       this.context.admission.shedCaller,
     );
+    findings.push(...checkLeaseLimit(kv().mostLeasesPerUser, this.context.maxLeasesPerUser));
     if (this.isolation) findings.push(this.isolation);
     if (this.applier.isDamaged) {
       findings.push(finding('WAITING', 'waiting for a snapshot to replace its damaged data'));

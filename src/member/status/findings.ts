@@ -94,6 +94,14 @@ const FINDINGS = {
   SHEDDING_LOAD: ['warning', 'member', 'slow that client down, or give the members more CPU time'],
   LAGGING: ['warning', 'member', 'check its disk and its network'],
 
+  // This is a warning even at the limit, because one user must not make the cluster degraded.
+  LEASE_LIMIT: [
+    'warning',
+    'leases',
+    '`raftkv lease owners` names the user; ' +
+      'see docs/how-to/runbooks.md, "A user has too many leases"',
+  ],
+
   CERTIFICATE_EXPIRES: ['warning', 'certificates', RENEWAL],
   CERTIFICATE_EXPIRED: ['error', 'certificates', `new connections fail; ${RENEWAL}`],
   CALLER_CERTIFICATE_EXPIRES: ['warning', 'certificates', RENEWAL],

@@ -10,6 +10,8 @@ import { finding } from './findings.js';
 
 /** Memory use above this fraction of the maximum is reported as a problem. */
 const LOW_MEMORY_PART = 0.9;
+/** A user who has reached this fraction of the per-user lease limit is reported. */
+const MANY_LEASES_PART = 0.8;
 
 export const ALARM_NAMES = {
   [AlarmType.none]: 'NONE',
@@ -42,6 +44,18 @@ export function ownFindings(
     ...undiscovered,
     ...(shedCaller ? [shedding(shedCaller)] : []),
   ];
+}
+
+/**
+ * The finding does not name the user, because every user can read the status, whereas only root may
+ * list the owners of leases.
+ *
+ * @param limit the per-user lease limit, or 0 if there is none
+ */
+export function checkLeaseLimit(leases: number, limit = 0): Finding[] {
+  if (limit === 0 || leases < MANY_LEASES_PART * limit) return [];
+  const effect = leases >= limit ? ', and is refused new leases and locks' : '';
+  return [finding('LEASE_LIMIT', `a user has ${leases} of ${limit} allowed leases${effect}`)];
 }
 
 function shedding({ user, host }: Owner): Finding {
