@@ -3,10 +3,13 @@
 import { createRequire } from 'node:module';
 import { performance } from 'node:perf_hooks';
 import process from 'node:process';
+import { pathToFileURL } from 'node:url';
 
 const VALUE = 'v'.repeat(100);
 const TTL_MS = 10_000;
-const [library, address, packages] = process.argv.slice(2);
+// `folder` is the working tree of a build of raftkv, or the folder in which redlock is installed.
+const [library, address, folder] = process.argv.slice(2);
+const importBuilt = (name) => import(pathToFileURL(`${folder}/dist/esm/${name}.js`).href);
 
 const callsOf = (coordinator) => ({
   lock: (name) => coordinator.withLock(`locks/${name}`, () => {}),
@@ -16,13 +19,13 @@ const callsOf = (coordinator) => ({
 
 const LIBRARIES = {
   async embedded() {
-    const { startNode } = await import('raftkv');
+    const { startNode } = await importBuilt('index');
     const node = await startNode({ dataDir: address });
     await node.ready();
     return callsOf(node.coordinator());
   },
   async client() {
-    const { connect } = await import('raftkv/client');
+    const { connect } = await importBuilt('client');
     return callsOf(await connect({ endpoints: [address] }));
   },
   async etcd3() {
@@ -35,7 +38,7 @@ const LIBRARIES = {
     };
   },
   redlock() {
-    const load = createRequire(`${packages}/`);
+    const load = createRequire(`${folder}/`);
     const [Redis, Redlock] = [load('ioredis'), load('redlock')];
     const redis = new Redis(address);
     const redlock = new Redlock([redis]);

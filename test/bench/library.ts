@@ -5,9 +5,11 @@ import { join } from 'node:path';
 import Table from 'cli-table3';
 import { Running } from '../cli/processes.js';
 import { CACHE, missing, PROJECT, run, workFolder } from '../clients/programs.js';
-import { Cluster, isInstalled, type Program } from '../cluster/harness.js';
+import { isInstalled } from '../cluster/harness.js';
 import { freePort } from '../cluster/ports.js';
+import { Contestant, startCluster } from './contestants.js';
 import { summarize } from './report.js';
+import { chooseBuilds } from './tasks.js';
 
 const REDIS_PACKAGES = ['ioredis@6.2.0', 'redlock@4.2.0'];
 const CONCURRENCY = 100;
@@ -18,6 +20,9 @@ const LOADS = ['lock', 'put', 'get'].flatMap((call) => [
 /** The results of these rounds are discarded, because V8 is still compiling. */
 const WARM_UP_ROUNDS = 2;
 
+const EMBEDDED = 'embedded';
+const CLIENT = 'raftkv/client, with raftkv';
+const BASELINE = ', baseline';
 const CLIENT_WITH_ETCD = 'raftkv/client, with etcd';
 const ETCD3 = 'etcd3, with etcd';
 
@@ -48,13 +53,21 @@ class Application {
   }
 }
 
-/** Returns the report. The libraries take turns of `turnMs`, in alternating order. */
-export async function measureLibraries(rounds: number, turnMs: number): Promise<string> {
+/**
+ * Returns the report. The libraries take turns of `turnMs`, in alternating order.
+ *
+ * @param baseline the working tree of another build, which takes the place of the other libraries
+ */
+export async function measureLibraries(
+  rounds: number,
+  turnMs: number,
+  baseline?: string,
+): Promise<string> {
   const [loadBefore] = loadavg();
   const cleanups: Cleanups = [];
   const applications = new Map<string, Application>();
   try {
-    for (const [name, args] of await startServers(cleanups)) {
+    for (const [name, args] of await startServers(cleanups, baseline)) {
       const child = fork(join(PROJECT, 'test/bench/library-user.js'), args);
       cleanups.push(() => child.kill());
       const application = new Application(child);
@@ -82,21 +95,23 @@ ${render(applications)}`;
 }
 
 /** Returns the arguments of library-user.js for each row whose server is installed. */
-async function startServers(cleanups: Cleanups): Promise<Map<string, string[]>> {
-  const start = async (program: Program): Promise<string> => {
-    const cluster = await Cluster.prepare({ program, members: 1 });
+async function startServers(cleanups: Cleanups, baseline?: string): Promise<Map<string, string[]>> {
+  const start = async (contestant: Contestant): Promise<string> => {
+    const cluster = await startCluster(contestant, 1);
     cleanups.push(() => cluster.destroy());
-    cluster.members[0]!.start();
     await cluster.ready();
     return cluster.endpoints[0]!;
   };
-  const rows = new Map([
-    ['embedded', ['embedded', workFolder('bench')]],
-    ['raftkv/client, with raftkv', ['client', await start('raftkv')]],
-  ]);
+  const rows = new Map<string, string[]>();
+  for (const [build, tree] of chooseBuilds(baseline)) {
+    const suffix = build.name === 'baseline' ? BASELINE : '';
+    rows.set(EMBEDDED + suffix, ['embedded', workFolder('bench'), tree]);
+    rows.set(CLIENT + suffix, ['client', await start(build), tree]);
+  }
+  if (baseline !== undefined) return rows;
   if (isInstalled('etcd')) {
-    const endpoint = await start('etcd');
-    rows.set(CLIENT_WITH_ETCD, ['client', endpoint]).set(ETCD3, ['etcd3', endpoint]);
+    const endpoint = await start(new Contestant('etcd', { program: 'etcd' }));
+    rows.set(CLIENT_WITH_ETCD, ['client', endpoint, PROJECT]).set(ETCD3, ['etcd3', endpoint]);
   } else {
     console.error('skipping etcd, which `node test/etcd.js` builds');
   }
@@ -135,8 +150,15 @@ function render(applications: ReadonlyMap<string, Application>): string {
   const cell = (row: string, column: string) => applications.get(row)?.results.get(column) ?? [];
   const ratio = (ours: number[], theirs: number[]) =>
     summarize(ours.map((value, round) => value / theirs[round]!));
+  if (applications.has(EMBEDDED + BASELINE)) {
+    for (const row of [EMBEDDED, CLIENT]) {
+      const toBaseline = (column: string) => ratio(cell(row, column), cell(row + BASELINE, column));
+      table.push([`${row} / baseline`, ...LOADS.map(({ column }) => toBaseline(column))]);
+    }
+    return table.toString();
+  }
   const toEtcd3 = (column: string) => ratio(cell(CLIENT_WITH_ETCD, column), cell(ETCD3, column));
-  const toPut = ratio(cell('embedded', 'lock, ms'), cell('embedded', 'put, ms'));
+  const toPut = ratio(cell(EMBEDDED, 'lock, ms'), cell(EMBEDDED, 'put, ms'));
   return `${table.toString()}
 embedded, time of a lock / time of a put: ${toPut}, target at most 3
 raftkv/client / etcd3, time of a lock: ${toEtcd3('lock, ms')}, target at most 0.7

@@ -12,6 +12,7 @@ import { measureSpike } from './overload.js';
 import { drawPicture } from './picture.js';
 import { renderResults } from './report.js';
 import { measureSteady } from './steady.js';
+import { measureContention, measureDistance } from './tasks.js';
 
 const USAGE = `npm run bench -- [options]
 
@@ -36,7 +37,9 @@ Other loads:
   --picture FILE   the steady load apart and on loopback, and three rows at full load, drawn as SVG
   --keys N         one member with this many keys, written in random order; one round by default
   --embedded       the memory of an application that is a member itself
-  --library        locks, puts and gets of an application, beside etcd3 and redlock; 90 seconds
+  --library        locks, puts and gets of an application, beside etcd3 and redlock; then contention,
+                   and large reads at a distance, beside etcdctl, which needs Go. Accepts --baseline
+    --only PART      calls, contention or distance; may be repeated
 `;
 
 const { values } = parseArgs({
@@ -77,7 +80,17 @@ if (values.embedded) {
 }
 if (values.library) {
   const rounds = Number(values.rounds ?? (values.quick ? 1 : 5));
-  console.log(await measureLibraries(rounds, values.quick ? 100 : 350));
+  const baseline = values.baseline && resolve(values.baseline);
+  const parts = new Map([
+    ['calls', () => measureLibraries(rounds, values.quick ? 100 : 350, baseline)],
+    ['contention', () => measureContention(rounds, baseline)],
+    ['distance', () => measureDistance(rounds, baseline)],
+  ]);
+  for (const name of values.only.length > 0 ? values.only : parts.keys()) {
+    const measure = parts.get(name);
+    if (!measure) throw new Error(`--only ${name}: use one of ${[...parts.keys()].join(', ')}`);
+    console.log(await measure());
+  }
   process.exit();
 }
 
