@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join, relative } from 'node:path';
 import { after, before, test } from 'node:test';
 import { SeededRandom } from '../../src/testing/simulation/random.js';
-import { corners, everythingWritten, writeImage } from './disk-model.js';
+import { corners, everythingWritten, randomCut, writeImage } from './disk-model.js';
 import { type RecordedLife, recordLife, whyNoRecording } from './recording.js';
 import {
   cutAllAtOnce,
@@ -92,6 +92,25 @@ test('a member survives a power cut at each step of reopening its key space', op
     replay.step();
     if (replay.at < first) continue;
     for (const cut of corners) {
+      assert.equal(await replay.restart(replay.disk.imageAfter(cut)), null);
+    }
+  }
+});
+
+test('a member survives a power cut at each step of a recovery that drops its logs', options, async () => {
+  const isCopy = (step: Step) => step.type === 'rename' && step.to.endsWith('.kept');
+  const recording = life.recordings.find(({ steps }) => steps.some(isCopy));
+  assert.ok(recording, 'no member has started without hard links');
+  const random = new SeededRandom(seed);
+  const replay = new Replay(recording);
+  let isRecovering = false;
+  for (let step; (step = replay.next);) {
+    replay.step();
+    if (step.type === 'mark') continue;
+    const isOnKeptLog = ('to' in step ? step.to : step.path).includes('.kept');
+    if (isOnKeptLog) isRecovering = step.type !== 'remove';
+    if (!isOnKeptLog && !isRecovering) continue;
+    for (const cut of [...corners, randomCut(random)]) {
       assert.equal(await replay.restart(replay.disk.imageAfter(cut)), null);
     }
   }

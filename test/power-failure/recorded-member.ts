@@ -1,6 +1,8 @@
 // The recording starts this file as `recorded-member.js server --name=...`. It runs the daemon, and
 // writes each promise into $MARKS_FILE right before the message with the promise is sent.
-import { openSync, writeSync } from 'node:fs';
+import { openSync, promises, readdirSync, rmSync, writeFileSync, writeSync } from 'node:fs';
+import { syncBuiltinESMExports } from 'node:module';
+import { join } from 'node:path';
 import { serialize } from 'node:v8';
 import { ClassicLevel } from 'classic-level';
 import { main } from '../../src/cli/main.js';
@@ -23,8 +25,22 @@ const openLevel = Reflect.get(ClassicLevel.prototype, '_open') as (
   options: object,
 ) => Promise<void>;
 Reflect.set(ClassicLevel.prototype, '_open', function open(this: ClassicLevel, options: object) {
+  if (process.env['DROPS_LOGS'] && !Reflect.get(options, 'createIfMissing')) dropLogs(this);
   return openLevel.call(this, { ...options, writeBufferSize: 64 * 1024, maxFileSize: 1024 * 1024 });
 });
+
+/** LevelDB treats a write-ahead log that it cannot read like an empty one. */
+function dropLogs({ location }: ClassicLevel): void {
+  for (const name of readdirSync(location).filter((file) => file.endsWith('.log'))) {
+    rmSync(join(location, name));
+    writeFileSync(join(location, name), '');
+  }
+}
+
+if (process.env['LACKS_LINKS']) {
+  promises.link = () => Promise.reject(new Error('EPERM: operation not permitted, link'));
+  syncBuiltinESMExports();
+}
 
 const startMember = Member.start.bind(Member);
 Member.start = async (given, ports) => {

@@ -56,7 +56,7 @@ export async function recordLife() {
   const acknowledgedMs = new Map<string, number>();
   let writes = 0;
 
-  async function start(member: MemberProcess) {
+  async function start(member: MemberProcess, faults: readonly string[] = []) {
     const file = join(folder, String(traces.length));
     traces.push({ member: member.name, file });
     const environment = [
@@ -64,6 +64,7 @@ export async function recordLife() {
       `MARKS_FILE=${marks}`,
       'UV_USE_IO_URING=0',
       'UV_THREADPOOL_SIZE=16',
+      ...faults,
     ];
     const { executable } = member;
     member.executable = RECORDED_MEMBER;
@@ -92,7 +93,7 @@ export async function recordLife() {
   }
 
   try {
-    await Promise.all(members.map(start));
+    await Promise.all(members.map((member) => start(member)));
     const leader = await cluster.leader();
     const [away, other] = (await cluster.followers()) as [MemberProcess, MemberProcess];
     await write(leader, 60);
@@ -104,6 +105,11 @@ export async function recordLife() {
     await leader.kill();
     await write(other, 30);
     await start(leader);
+    for (const faults of [['DROPS_LOGS=1'], ['DROPS_LOGS=1', 'LACKS_LINKS=1']]) {
+      await write(leader, 5);
+      await leader.kill();
+      await start(leader, faults);
+    }
     for (const member of members) await member.terminate();
     return { cluster, recordings: members.map(readRecording), acknowledgedMs };
   } catch (error) {

@@ -101,6 +101,8 @@ export async function cutAnywhere(recording: Recording, count: number, random: S
 export const NEEDLESS: Readonly<Record<SyncPlace, string>> = {
   'LevelDB: content of *.dbtmp':
     'it becomes CURRENT, which raftkv writes again before it opens a database',
+  'raftkv: content of *.log':
+    'it covers only a write that a kill has interrupted, and that was never acknowledged',
   'raftkv: name of lock':
     'a start syncs all names in the data directory, and creates a missing lock',
 };

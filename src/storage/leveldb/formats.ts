@@ -1,11 +1,13 @@
-import { readBatches } from './write-ahead-log.js';
+import type { BatchOperation } from '../disk.js';
+import { PUT, readBatches, recoverableBatches } from './write-ahead-log.js';
 
 /*
- * This module parses LevelDB's MANIFEST and table files. For their formats, see db/version_edit.cc
- * and doc/table_format.md in the LevelDB repository.
+ * This module parses LevelDB's MANIFEST, batches and table files. For their formats, see
+ * db/version_edit.cc, db/write_batch.cc and doc/table_format.md in the LevelDB repository.
  */
 
 const LOG_NUMBER = 2;
+const LAST_SEQUENCE = 4;
 const DELETED_TABLE = 6;
 const NEW_TABLE = 7;
 /**
@@ -22,6 +24,10 @@ const FIELDS: Readonly<Record<number, string>> = {
   7: 'nnnss',
   9: 'n',
 };
+
+/** A batch begins with the sequence number of its first operation, and the number of operations. */
+const BATCH_COUNT_AT = 8;
+const BATCH_HEADER_BYTES = 12;
 
 const FOOTER_BYTES = 48;
 /** The size of a block's trailer, which holds the compression type and the checksum. */
@@ -75,11 +81,23 @@ export function usedFiles(
 ): { readonly tables: ReadonlyMap<number, TableBounds>; readonly logNumber: number } | null {
   // If the last record is incomplete, ignore it, as LevelDB does.
   const { batches, isDamaged } = readBatches(manifest);
-  if (isDamaged) return null;
+  return isDamaged ? null : applyEdits(batches.map((parts) => Buffer.concat(parts)));
+}
+
+/**
+ * Returns the number of the first write-ahead log that LevelDB recovers with this MANIFEST, or -1
+ * if the MANIFEST is incomplete. No write in a table has a sequence number above `lastSequence`.
+ */
+export function recoveryPoint(manifest: Buffer): { logNumber: number; lastSequence: number } {
+  return applyEdits(recoverableBatches(manifest)) ?? { logNumber: -1, lastSequence: 0 };
+}
+
+function applyEdits(edits: Iterable<Buffer>) {
   const tables = new Map<number, TableBounds>();
   let logNumber = -1;
-  for (const parts of batches) {
-    const record = new Cursor(Buffer.concat(parts));
+  let lastSequence = 0;
+  for (const edit of edits) {
+    const record = new Cursor(edit);
     while (record.hasMore) {
       const tag = record.readNumber();
       const fields = FIELDS[tag];
@@ -98,10 +116,27 @@ export function usedFiles(
         tables.set(numbers[1]!, { first: strings[0]!, last: strings[1]! });
       } else if (tag === LOG_NUMBER) {
         logNumber = numbers[0]!;
+      } else if (tag === LAST_SEQUENCE) {
+        lastSequence = numbers[0]!;
       }
     }
   }
-  return { tables, logNumber };
+  return { tables, logNumber, lastSequence };
+}
+
+/** The sequence number of the last operation in a batch of a write-ahead log. */
+export function lastSequenceOf(batch: Buffer): number {
+  return Number(batch.readBigUInt64LE(0)) + batch.readUInt32LE(BATCH_COUNT_AT) - 1;
+}
+
+/** The operations in a batch of a write-ahead log. They share memory with `batch`. */
+export function* operationsOf(batch: Buffer): Iterable<BatchOperation> {
+  const cursor = new Cursor(batch.subarray(BATCH_HEADER_BYTES));
+  while (cursor.hasMore) {
+    const isPut = cursor.readNumber() === PUT;
+    const key = cursor.readBytes(cursor.readNumber());
+    yield { key, value: isPut ? cursor.readBytes(cursor.readNumber()) : null };
+  }
 }
 
 /**

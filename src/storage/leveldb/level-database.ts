@@ -216,7 +216,7 @@ export class LevelDatabase implements Database {
     // Closing would discard the error of a failed merge, which must stop the member.
     await this.#perform(NO_CHANGE);
     await level.close();
-    // Unlike a recovery at a start, this can be repeated, because the write-ahead log has no data.
+    // The write-ahead log need not be kept (kept-logs.ts), because it has no data.
     await retryForDescriptor(() => level.open());
     await openTables(level, tables.slice(0, MAX_OPEN_KV_TABLES));
     this.#readFrom(level);

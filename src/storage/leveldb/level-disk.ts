@@ -7,6 +7,7 @@ import { exponentialBounds, Histogram } from '../../lib/histogram.js';
 import { type Database, type Disk, isRaftDatabase, type UnreadableEnd } from '../disk.js';
 import { exists, freeBytesAt, namesIn, nullIfMissing } from '../files.js';
 import { lockDirectory } from './directory-lock.js';
+import { completeRecovery } from './kept-logs.js';
 import {
   type BufferLevel,
   COMMON_OPTIONS,
@@ -151,8 +152,7 @@ export class LevelDisk implements Disk {
         writeBufferSize: Math.floor(this.bufferScale * bufferBytes),
         createIfMissing: create,
       });
-      // Do not retry a recovery, because LevelDB discards a write-ahead log that it cannot open.
-      await (create ? retryForDescriptor(() => level.open()) : level.open());
+      await retryForDescriptor(() => level.open());
       // In Node.js, `Level` is the class from the package `classic-level`.
       return level as BufferLevel;
     };
@@ -166,17 +166,27 @@ export class LevelDisk implements Disk {
         await removeLinkedCopy(location);
       }
       const level = await (create ? open() : withNewestManifest(location, open));
+      const database = this.#toDatabase(level, isLog);
+      if (create) return database;
+      await completeRecovery(location, database).catch(async (thrown: unknown) => {
+        await database.close();
+        throw thrown;
+      });
+      return database;
+    } catch (thrown) {
+      throw storageFailure(location, 'opened', thrown);
+    }
+  }
+
+  #toDatabase(level: BufferLevel, isLog: boolean): Database {
       const { meters, isSynced } = this;
       if (!isLog) return new LevelDatabase(level, meters.kv, isSynced);
       // Preallocation is used only on Linux. It is not known to help elsewhere, and on Windows a
       // file that LevelDB has open cannot be opened a second time.
       const isPreallocated = isSynced && process.platform === 'linux';
-      const preallocation = isPreallocated ? new Preallocation(location) : null;
+      const preallocation = isPreallocated ? new Preallocation(level.location) : null;
       const onWritten = (bytes: number): void => void (meters.raftBytes += bytes);
       return new LevelDatabase(level, meters.raft, isSynced, preallocation, onWritten);
-    } catch (thrown) {
-      throw storageFailure(location, 'opened', thrown);
-    }
   }
 
   async unreadableEnds(name: string): Promise<UnreadableEnd[]> {

@@ -5,6 +5,7 @@ import { syncFile } from '../../lib/files.js';
 import { DamageError } from '../errors.js';
 import { errorCode, namesIn } from '../files.js';
 import { isWellFormedTable, usedFiles } from './formats.js';
+import { keepLogs } from './kept-logs.js';
 
 /** Returns the MANIFESTs among the files of a database, the newest first. */
 export function manifestsAmong(names: readonly string[]): string[] {
@@ -14,7 +15,7 @@ export function manifestsAmong(names: readonly string[]): string[] {
 
 /**
  * Opens a database with the newest MANIFEST that LevelDB accepts as complete, regardless of which
- * MANIFEST the file CURRENT points to.
+ * MANIFEST the file CURRENT points to. The caller must call `completeRecovery` next.
  *
  * CURRENT cannot be trusted. When LevelDB opens a database, it writes a new MANIFEST, makes CURRENT
  * point to it, and removes the old files without syncing first. After a power failure, CURRENT can
@@ -25,7 +26,9 @@ export async function withNewestManifest<T>(location: string, open: () => Promis
   const names = await namesIn(location);
   let failure: unknown = new DamageError(location, 'the database or its MANIFEST is missing');
   for (const manifest of manifestsAmong(names)) {
-    await assertWellFormedTables(location, manifest, names);
+    const content = await readFile(join(location, manifest));
+    await assertWellFormedTables(location, content, names);
+    await keepLogs(location, content);
     await writeFile(join(location, 'CURRENT'), `${manifest}\n`);
     try {
       return await open();
@@ -46,10 +49,10 @@ export async function withNewestManifest<T>(location: string, open: () => Promis
  */
 async function assertWellFormedTables(
   location: string,
-  manifest: string,
+  manifest: Buffer,
   names: readonly string[],
 ): Promise<void> {
-  const tables = usedFiles(await readFile(join(location, manifest)))?.tables;
+  const tables = usedFiles(manifest)?.tables;
   // Reuse one buffer for all tables, so that the check adds little to the member's memory usage.
   let buffer = Buffer.alloc(0);
   for (const name of names) {

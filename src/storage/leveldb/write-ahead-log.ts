@@ -13,6 +13,7 @@ const LENGTH_AT = 4;
 const TYPE_AT = 6;
 const HEADER_BYTES = 7;
 const WHOLE_BATCH = 1;
+const START_OF_BATCH = 2;
 const END_OF_BATCH = 4;
 
 /**
@@ -66,8 +67,7 @@ export function readBatches(content: Buffer): IntactBatches {
     end = at + HEADER_BYTES + content.readUInt16LE(at + LENGTH_AT);
     if (end > content.length) break;
     const isTooLong = end - at > BLOCK_BYTES;
-    const record = content.subarray(at + TYPE_AT, end);
-    if (isTooLong || content.readUInt32LE(at) !== masked(crc32c.buf(record))) {
+    if (isTooLong || !hasChecksum(content, at, end)) {
       return { batches, intactBytes, isDamaged: true };
     }
     records.push(content.subarray(at + HEADER_BYTES, end));
@@ -77,6 +77,34 @@ export function readBatches(content: Buffer): IntactBatches {
     intactBytes = end;
   }
   return { batches, intactBytes, isDamaged: false };
+}
+
+/**
+ * Yields the batches that LevelDB recovers from a file. Unlike `readBatches`, LevelDB continues
+ * with the next block after a damaged record.
+ */
+export function* recoverableBatches(content: Buffer): Iterable<Buffer> {
+  let records: Buffer[] | null = null;
+  for (let at = 0, end; at + HEADER_BYTES <= content.length; at = nextRecordAt(end)) {
+    const blockEnd = Math.min(at - (at % BLOCK_BYTES) + BLOCK_BYTES, content.length);
+    end = at + HEADER_BYTES + content.readUInt16LE(at + LENGTH_AT);
+    if (end > blockEnd || !hasChecksum(content, at, end)) {
+      records = null;
+      end = blockEnd;
+      continue;
+    }
+    const type = content[at + TYPE_AT];
+    const record = content.subarray(at + HEADER_BYTES, end);
+    if (type === START_OF_BATCH) records = [];
+    records?.push(record);
+    if (type === WHOLE_BATCH) yield record;
+    if (type === END_OF_BATCH && records) yield Buffer.concat(records);
+    if (type === WHOLE_BATCH || type === END_OF_BATCH) records = null;
+  }
+}
+
+function hasChecksum(content: Buffer, at: number, end: number): boolean {
+  return content.readUInt32LE(at) === masked(crc32c.buf(content.subarray(at + TYPE_AT, end)));
 }
 
 function nextRecordAt(end: number): number {
@@ -105,7 +133,7 @@ function joinBlocks(content: Buffer, start: number, end: number): Buffer {
 
 /** The maximum size of the varint length prefix that `findValues` expects before a value. */
 const MAX_LENGTH_BYTES = 2;
-const PUT = 1;
+export const PUT = 1;
 
 /**
  * Searches `batches`, which may be damaged, for byte sequences that look like a put of `key`, and

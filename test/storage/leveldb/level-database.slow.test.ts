@@ -141,7 +141,7 @@ test('a read error counts as damage, which a peer can repair, and a write error 
   assert.ok(storageFailure('/db', 'written', thrown) instanceof StorageError);
 });
 
-test('does not retry the recovery of a database while file descriptors are scarce', async (t) => {
+test('retries the opening of a database while file descriptors are scarce', async (t) => {
   const disk = new LevelDisk(await temporaryDirectory(t));
   const native = ClassicLevel.prototype as unknown as { _open(): Promise<void> };
   const open = t.mock.method(native, '_open').mock;
@@ -149,5 +149,5 @@ test('does not retry the recovery of a database while file descriptors are scarc
   open.mockImplementationOnce(fail);
   await (await disk.open('kv', { create: true })).close();
   open.mockImplementationOnce(fail);
-  await assert.rejects(disk.open('kv', { create: false }), /Too many open files/);
+  await (await disk.open('kv', { create: false })).close();
 });
