@@ -158,11 +158,14 @@ export class ScheduledBackups {
     // Right after the schedule starts, do not report the backup as overdue. This gives a cluster
     // that was stopped for a long time a chance to write a new backup first.
     const isOverdue = ageMs > maxAgeMs && now - this.#startedAt > Math.min(CHECK_MS, maxAgeMs);
+    const isFailing = this.#isFailing || isOverdue;
+    // An election is no fault of the backups, so it is reported only to explain why they are late.
+    const error = this.#error?.text === NO_LEADER && !isFailing ? null : this.#error;
     return {
       ageSeconds: latest ? secondsSince(latest.begunAt) : -1,
-      error: this.#error?.text ?? '',
-      errorAgeSeconds: secondsSince(this.#error?.at ?? now),
-      isFailing: this.#isFailing || isOverdue,
+      error: error?.text ?? '',
+      errorAgeSeconds: secondsSince(error?.at ?? now),
+      isFailing,
       warning: this.#warning(restoreFrom),
     };
   }

@@ -270,6 +270,18 @@ for (const [when, trouble] of [
   });
 }
 
+test('the status shows a missing leader as an error only while backups are overdue', async (t) => {
+  const members = new Members(t);
+  members.hasMajority = false;
+  const backups = members.start('a');
+  await members.pass(40);
+  assert.match(backups.status(null).error, /no leader/);
+  members.hasMajority = true;
+  await members.pass(2);
+  const { error, isFailing } = backups.status(null);
+  assert.deepEqual({ error, isFailing }, { error: '', isFailing: false });
+});
+
 test('a backup that cannot be read back does not count, and further attempts back off', async (t) => {
   const members = new Members(t);
   const { counts } = members.start('a', { isUnreadable: true });
