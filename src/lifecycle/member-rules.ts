@@ -42,11 +42,11 @@ export function decideForMember(state: MemberState, all: Survey, policy: Policy)
   const found = unconfirmedPeers.length > 0 ? { ...all, answers: all.discovered } : all;
   const members = found.answers.filter(hasCluster);
   const peers = peersIn(state, members);
-  // The answers from clusters that were created by a repair of this cluster and that do not include
-  // this member.
+  // The answers from clusters that were created by a repair of this cluster and that continue
+  // without this member.
   const repairs = members
     .filter(({ cluster }) => relate(own.cluster, cluster) === 'successor')
-    .filter(({ cluster }) => !cluster.members.some(({ id }) => id === own.id));
+    .filter((repair) => !repair.cluster.members.some(({ id }) => id === own.id) || isRolledBack(state, found, repair));
   // Skip clusters that were created by a repair of this cluster, because `whyReplaced` handles
   // them.
   const otherLeader = hasLostMajority(state, found)
@@ -101,6 +101,20 @@ export function peersIn({ own }: MemberState, answers: readonly SurveyAnswer[]):
 }
 
 /**
+ * A repaired cluster lists this member for one of two reasons: this member made the repair and its
+ * disk has since returned to an earlier state, or a clone of this member made the repair. A clone
+ * must not stop its original. The disk therefore counts as rolled back only if this member has
+ * started in a cluster without a majority, and no process with its ID answers in the repaired one.
+ */
+function isRolledBack(state: MemberState, found: Survey, repair: MemberAnswer): boolean {
+  const hasClone = found.withOwnId
+    .filter(hasCluster)
+    .some(({ cluster }) => isSameCluster(repair.cluster, cluster));
+  const hasOtherLeader = hasLeader(repair) && repair.leaderId !== state.own.id;
+  return hasOtherLeader && !hasClone && !state.hasHadLeader && hasLostMajority(state, found);
+}
+
+/**
  * Whether this member knows of changes to users and roles that the repairing member had missed when
  * it performed the repair. If so, the repair may have been unauthorized.
  */
@@ -120,13 +134,16 @@ function hasOutdatedUsers({ own, authVersion }: MemberState, { cluster }: Member
  */
 function whyReplaced(state: MemberState, repairs: MemberAnswer[], peers: MemberAnswer[]) {
   const running = peers.map(({ id }) => id);
-  const isReplaced = repairs
+  const successor = repairs
     .filter((repair) => !repair.cluster.isLeaderless && !hasOutdatedUsers(state, repair))
-    .some(({ cluster }) => !cluster.members.some(({ id }) => running.includes(id)));
-  if (!isReplaced) return null;
+    .find(({ cluster }) => !cluster.members.some(({ id }) => running.includes(id)));
+  if (!successor) return null;
+  const cause = successor.cluster.members.some(({ id }) => id === state.own.id)
+    ? 'this member has returned to its data from before the repair of its cluster'
+    : 'the cluster was repaired without this member';
   return new MemberError(
     'MEMBER_REPLACED',
-    'the cluster was repaired without this member. It can rejoin only as a new member with an ' +
+    `${cause}. It can rejoin only as a new member with an ` +
       'empty data directory; see docs/how-to/runbooks.md, "When the majority is lost"',
   );
 }

@@ -152,6 +152,19 @@ test('a member yields to a repaired cluster only when that cluster has a leader'
   assert.equal(await outcome([leaderless]), 'stays');
 });
 
+test('a member yields to its own repair only if its disk must have been rolled back', async () => {
+  const members = [record(1n, 'a'), record(8n, 'b'), record(9n, 'c')];
+  const cluster = { ...repaired(1n, 'a').cluster, members };
+  const successor = leader(8n, 'b', cluster);
+  assert.equal(await outcome([successor]), 'MEMBER_REPLACED');
+  assert.equal(await outcome([{ ...successor, leaderId: 1n }]), 'stays');
+  assert.equal(await outcome([successor], { authVersion: 7 }), 'stays');
+  // In these cases a clone of this member may have made the repair.
+  assert.equal(await outcome([successor, member(1n, 'c', cluster)]), 'stays');
+  assert.equal(await outcome([successor, member(3n, 'c')]), 'stays');
+  assert.equal(await outcome([successor], { hasHadLeader: true }), 'stays');
+});
+
 test('a member with authentication ignores a repair that was made with older users', async () => {
   const repairedAt = (version: number) => outcome([repaired(2n, 'b', version)], { authVersion: 7 });
   assert.equal(await repairedAt(6), 'stays');

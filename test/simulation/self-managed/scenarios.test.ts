@@ -83,3 +83,28 @@ test('replicas that have crashed do not yield to the files of an earlier cluster
   await world.untilReady(current);
   for (const { serving } of current) assert.equal(serving?.clusterId, clusterId);
 });
+
+test('a repaired member whose disk returns to before the repair joins as a new member', async () => {
+  const world = new World({ seed: 1, profile: calm, checksConsensus: false });
+  const [survivor, ...others] = world.add(3) as [Replica, ...Replica[]];
+  await world.untilReady();
+  const { memberId, clusterId: formerId } = survivor.serving!;
+  const image = survivor.volume.image();
+  for (const replica of others) replica.crash();
+  survivor.repair();
+  const isRepaired = ({ isReady, serving }: Replica) =>
+    isReady && serving?.clusterId !== formerId && serving?.consensus.isVoter === true;
+  await world.until('the repair', () => isRepaired(survivor));
+  for (const replica of others) replica.launch();
+  await world.until('all have joined', () => world.replicas.every(isRepaired));
+  await world.pass(2_000);
+  const { clusterId } = survivor.serving!;
+
+  survivor.crash('power');
+  survivor.loadImage(image);
+  survivor.launch();
+
+  await world.until('it has joined again', () => isRepaired(survivor));
+  assert.equal(survivor.serving?.clusterId, clusterId);
+  assert.notEqual(survivor.serving.memberId, memberId);
+});
