@@ -4,6 +4,7 @@ import { PARTIAL, replaceFile, retryForDescriptor, syncFile } from '../../lib/fi
 import type { BatchOperation, Database } from '../disk.js';
 import { namesIn } from '../files.js';
 import { lastSequenceOf, operationsOf, recoveryPoint } from './formats.js';
+import { TurnLimit } from './turn-limit.js';
 import { isWriteAheadLog, recoverableBatches } from './write-ahead-log.js';
 
 /*
@@ -16,8 +17,6 @@ import { isWriteAheadLog, recoverableBatches } from './write-ahead-log.js';
  */
 
 const KEPT = '.kept';
-/** A member also opens a database while it runs, after it has received a snapshot. */
-const OPERATIONS_PER_TURN = 1000;
 
 /** Call this before LevelDB opens the database with the MANIFEST that has this content. */
 export async function keepLogs(location: string, manifest: Buffer): Promise<void> {
@@ -55,11 +54,12 @@ export async function keepLogs(location: string, manifest: Buffer): Promise<void
  */
 export async function completeRecovery(location: string, database: Database): Promise<void> {
   const latest = new Map<string, BatchOperation>();
-  let count = 0;
+  // A member also opens a database while it runs, after it has received a snapshot.
+  const limit = new TurnLimit();
   for await (const batch of keptBatches(location)) {
     for (const operation of operationsOf(batch)) {
       latest.set(operation.key.toString('latin1'), operation);
-      if (++count % OPERATIONS_PER_TURN === 0) await new Promise(setImmediate);
+      if (limit.isReached) await limit.nextTurn();
     }
   }
   if (!(await containsAll(database, latest.values()))) await database.write(latest.values());
@@ -67,12 +67,12 @@ export async function completeRecovery(location: string, database: Database): Pr
 }
 
 async function containsAll(database: Database, operations: Iterable<BatchOperation>) {
-  let count = 0;
+  const limit = new TurnLimit();
   for (const { key, value } of operations) {
     const stored = database.get(key);
     const isStored = value === null ? stored === undefined : stored?.equals(value);
     if (!isStored) return false;
-    if (++count % OPERATIONS_PER_TURN === 0) await new Promise(setImmediate);
+    if (limit.isReached) await limit.nextTurn();
   }
   return true;
 }

@@ -14,6 +14,7 @@ import { type TableBounds, withoutVersion } from './formats.js';
 import { createLinkedCopy, forEachTable, linkedCopyOf, removeLinkedCopy } from './linked-copy.js';
 import { manifestsAmong } from './manifest.js';
 import type { Preallocation } from './preallocation.js';
+import { TurnLimit } from './turn-limit.js';
 
 export type BufferLevel = ClassicLevel<Buffer, Buffer>;
 
@@ -36,10 +37,7 @@ const FIRST_KEY = Buffer.of(0x00);
 /** A batch that changes no data. Like any write, it fails if a merge has failed. */
 const NO_CHANGE = [{ key: FIRST_KEY, value: null }];
 
-/**
- * A batch with more operations or bytes than this is built over several turns of the event loop.
- */
-const OPERATIONS_PER_TURN = 1000;
+/** A batch with more bytes than this is built over several turns of the event loop. */
 const BYTES_PER_TURN = 4 * MIB;
 
 /**
@@ -269,13 +267,13 @@ export class LevelDatabase implements Database {
 
   async #writeBatch(operations: Iterable<BatchOperation>): Promise<void> {
     const batch = this.level.batch();
+    const limit = new TurnLimit();
     let turnBytes = 0;
     let batchBytes = 0;
     for (const { key, value } of operations) {
-      const isFull = batch.length % OPERATIONS_PER_TURN === OPERATIONS_PER_TURN - 1;
-      if (isFull || turnBytes >= BYTES_PER_TURN) {
+      if (limit.isReached || turnBytes >= BYTES_PER_TURN) {
         turnBytes = 0;
-        await new Promise(setImmediate);
+        await limit.nextTurn();
       }
       const bytes = key.length + (value?.length ?? 0);
       turnBytes += bytes;

@@ -151,3 +151,22 @@ test('retries the opening of a database while file descriptors are scarce', asyn
   open.mockImplementationOnce(fail);
   await (await disk.open('kv', { create: false })).close();
 });
+
+test('a batch whose few operations are slow to compute does not block the event loop', async (t) => {
+  const database = await new LevelDisk(await temporaryDirectory(t)).open('kv', { create: true });
+  let nowMs = 0;
+  t.mock.method(performance, 'now', () => nowMs);
+  let turnBegunMs = 0;
+  let longestMs = 0;
+  function* operations() {
+    for (let number = 0; number < 100; number++) {
+      nowMs += 5;
+      longestMs = Math.max(longestMs, nowMs - turnBegunMs);
+      setImmediate(() => (turnBegunMs = nowMs));
+      yield { key: Buffer.of(number), value: null };
+    }
+  }
+  await database.write(operations());
+  await database.close();
+  assert.ok(longestMs <= 20, `a turn took ${longestMs} ms`);
+});
