@@ -46,7 +46,11 @@ export function decideForMember(state: MemberState, all: Survey, policy: Policy)
   // without this member.
   const repairs = members
     .filter(({ cluster }) => relate(own.cluster, cluster) === 'successor')
-    .filter((repair) => !repair.cluster.members.some(({ id }) => id === own.id) || isRolledBack(state, found, repair));
+    .filter(
+      (repair) =>
+        !repair.cluster.members.some(({ id }) => id === own.id) ||
+        isRolledBack(state, found, repair),
+    );
   // Skip clusters that were created by a repair of this cluster, because `whyReplaced` handles
   // them.
   const otherLeader = hasLostMajority(state, found)
