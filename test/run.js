@@ -30,6 +30,7 @@ const LONG_TIMEOUT_MS = 3_600_000;
  */
 const NIGHTLY = [
   'cluster/rollback.slow.test.ts',
+  'cluster/failing-start.slow.test.ts',
   'power-failure',
   'cluster/self-managed.slow.test.ts',
   'simulation/seeds.slow.test.ts',

@@ -22,7 +22,7 @@ import { COMMIT, VERSION, versionText } from '../lib/version.js';
 import { checkBeforeStart } from '../server/data-directory.js';
 import type { Server } from '../server/server.js';
 import type { ServerHooks } from '../server/startup.js';
-import { hasData } from '../storage/data-directory.js';
+import { explainFileError, hasData } from '../storage/data-directory.js';
 import { releaseOutputFilesAtExit, startExitWatchdog } from './exit.js';
 import { ignorePipeErrors, note, writeOut } from './output.js';
 import { parseCommandLine } from './parse.js';
@@ -102,12 +102,13 @@ export async function runServer(readFlags: () => serverFlags.FlagTexts): Promise
     // the exit.
     if (!(thrown instanceof ConfigError)) startExitWatchdog();
     // Expected errors are printed as one line, without a stack trace.
-    if (!(thrown instanceof RaftkvError)) throw thrown;
+    const error = explainFileError(thrown);
+    if (!(error instanceof RaftkvError)) throw error;
     // Append the error code, so that the user can look it up in docs/reference/errors.md. Omit it
     // for configuration errors, which explain themselves.
-    const isConfiguration = CONFIGURATION_CODES.has(thrown.code);
-    note(`raftkv: ${thrown.message}${isConfiguration ? '' : ` (${thrown.code})`}`);
-    return isConfiguration ? BAD_ARGUMENTS : exitCodeFor(thrown);
+    const isConfiguration = CONFIGURATION_CODES.has(error.code);
+    note(`raftkv: ${error.message}${isConfiguration ? '' : ` (${error.code})`}`);
+    return isConfiguration ? BAD_ARGUMENTS : exitCodeFor(error);
   }
 }
 

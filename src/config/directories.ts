@@ -23,13 +23,21 @@ const PROBLEMS: Readonly<Record<string, string>> = {
   EROFS: 'is on a read-only file system; use another directory',
 };
 
-/** Creates the data directory if necessary, and checks that it is writable. @throws ConfigError */
+/** These errors are not caused by the configuration, so a restart can help. */
+const PASSING_ERRORS = ['EIO', 'EMFILE', 'ENFILE', 'ENOMEM'];
+
+/**
+ * Creates the data directory if necessary, and checks that it is writable.
+ *
+ * @throws ConfigError, or one of the PASSING_ERRORS
+ */
 export function prepareDataDir(path: string, option = '--data-dir'): void {
   try {
     makeDirectory(path);
     accessSync(path, constants.R_OK | constants.W_OK | constants.X_OK);
   } catch (thrown) {
     const { code = '', message } = thrown as NodeJS.ErrnoException;
+    if (PASSING_ERRORS.includes(code)) throw thrown;
     throw new ConfigError(`${option} ${path} ${PROBLEMS[code] ?? `cannot be used: ${message}`}`);
   }
 }

@@ -147,6 +147,7 @@ export class Lifecycle<Served> {
   /** Moves from state to state until a member runs. */
   async #run(state: State<Served>, signal: AbortSignal): Promise<void> {
     const { logger, waiting } = this.ports;
+    let hasFoundDamage = false;
     while (state.name !== 'failed') {
       if (state.name === 'running') return;
       try {
@@ -156,8 +157,17 @@ export class Lifecycle<Served> {
         await this.#resources.close().catch((thrown: unknown) => {
           logger.error({ err: asError(thrown) }, 'failed to clean up after a failed start');
         });
-        const wasUnusable: boolean = state.name === 'unusable';
-        state = wasUnusable ? { name: 'failed', error } : this.#stateAfter(error, 'starting');
+        if (state.name === 'unusable') {
+          state = { name: 'failed', error };
+        } else if (isDamage(error) && !hasFoundDamage) {
+          // Damage counts only if it is found twice. After one failed system call, LevelDB can
+          // report that files or records are missing, although they are intact.
+          hasFoundDamage = true;
+          logger.warn({ reason: error.message }, 'failed to load the data, trying once more');
+          state = state.name === 'opening' ? state : { name: 'opening', repair: null };
+        } else {
+          state = this.#stateAfter(error, 'starting');
+        }
       }
     }
     await waiting.closeProbes();

@@ -55,3 +55,14 @@ export async function requireUnused(dataDir: string): Promise<void> {
   const unlock = await lockDirectory(dataDir);
   await unlock();
 }
+
+/** Converts Node's error for a failed file operation to a StorageError, and returns any other. */
+export function explainFileError(thrown: unknown): Error {
+  const error: NodeJS.ErrnoException = asError(thrown);
+  const { syscall, path, message } = error;
+  if (syscall === undefined) return error;
+  // The errors of calls on an open file have no path.
+  if (path === undefined && !/^(read|write|fsync|fstat|close)$/.test(syscall)) return error;
+  const remedy = 'check the disk, the owner of the files and the limit of open files, then restart';
+  return new StorageError(`a file operation failed: ${message}; ${remedy}`, { cause: error });
+}

@@ -5,7 +5,7 @@ import { RaftkvError } from '../lib/errors.js';
  * and acknowledged entries.
  */
 export class DamageError extends RaftkvError {
-  readonly code = 'STORAGE_DAMAGE';
+  readonly code: string = 'STORAGE_DAMAGE';
 
   constructor(
     /** The path of the damaged database or file. */
@@ -20,6 +20,19 @@ export class DamageError extends RaftkvError {
 
 /** The advice in messages about damaged data. */
 const RUNBOOK = 'see docs/how-to/runbooks.md, "A member refuses its data"';
+
+/**
+ * The disk has reported an I/O error. A member replaces such data like damaged data, because a bad
+ * sector stays unreadable. But the error may also pass, so a restart can help.
+ */
+export class UnreadableError extends DamageError {
+  override readonly code = 'STORAGE_UNREADABLE';
+
+  constructor(path: string, cause: Error) {
+    const remedy = `check the disk, then restart. If the error persists, ${RUNBOOK}`;
+    super(path, cause.message, remedy, { cause });
+  }
+}
 
 /** Another process, or another member of this process, uses the data directory. */
 export class DirectoryLockedError extends RaftkvError {

@@ -97,24 +97,28 @@ test('a member survives a power cut at each step of reopening its key space', op
   }
 });
 
-test('a member survives a power cut at each step of a recovery that drops its logs', options, async () => {
-  const isCopy = (step: Step) => step.type === 'rename' && step.to.endsWith('.kept');
-  const recording = life.recordings.find(({ steps }) => steps.some(isCopy));
-  assert.ok(recording, 'no member has started without hard links');
-  const random = new SeededRandom(seed);
-  const replay = new Replay(recording);
-  let isRecovering = false;
-  for (let step; (step = replay.next);) {
-    replay.step();
-    if (step.type === 'mark') continue;
-    const isOnKeptLog = ('to' in step ? step.to : step.path).includes('.kept');
-    if (isOnKeptLog) isRecovering = step.type !== 'remove';
-    if (!isOnKeptLog && !isRecovering) continue;
-    for (const cut of [...corners, randomCut(random)]) {
-      assert.equal(await replay.restart(replay.disk.imageAfter(cut)), null);
+test(
+  'a member survives a power cut at each step of a recovery that drops its logs',
+  options,
+  async () => {
+    const isCopy = (step: Step) => step.type === 'rename' && step.to.endsWith('.kept');
+    const recording = life.recordings.find(({ steps }) => steps.some(isCopy));
+    assert.ok(recording, 'no member has started without hard links');
+    const random = new SeededRandom(seed);
+    const replay = new Replay(recording);
+    let isRecovering = false;
+    for (let step; (step = replay.next);) {
+      replay.step();
+      if (step.type === 'mark') continue;
+      const isOnKeptLog = ('to' in step ? step.to : step.path).includes('.kept');
+      if (isOnKeptLog) isRecovering = step.type !== 'remove';
+      if (!isOnKeptLog && !isRecovering) continue;
+      for (const cut of [...corners, randomCut(random)]) {
+        assert.equal(await replay.restart(replay.disk.imageAfter(cut)), null);
+      }
     }
-  }
-});
+  },
+);
 
 test('omitting the syncs at any one place lets a power cut break a promise', options, async (t) => {
   const places = [...syncPlacesIn(life.recordings)].filter((place) => !(place in NEEDLESS));

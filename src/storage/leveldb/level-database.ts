@@ -8,7 +8,7 @@ import { retryForDescriptor, syncFile } from '../../lib/files.js';
 import { Histogram } from '../../lib/histogram.js';
 import { StorageError } from '../../raft/errors.js';
 import type { BatchOperation, Database, DatabaseView, ReopenOutcome, ScanRange } from '../disk.js';
-import { DamageError, DirectoryLockedError } from '../errors.js';
+import { DamageError, DirectoryLockedError, UnreadableError } from '../errors.js';
 import { errorCode, namesIn } from '../files.js';
 import { type TableBounds, withoutVersion } from './formats.js';
 import { createLinkedCopy, forEachTable, linkedCopyOf, removeLinkedCopy } from './linked-copy.js';
@@ -389,10 +389,11 @@ export function storageFailure(
   if (code === 'LEVEL_LOCKED') return new DirectoryLockedError(location, 'another process');
   // Detects a bad sector or a truncated table. Write errors are not treated as damage, because they
   // mean that the disk is failing, and replacing the data on that disk would not help.
-  const isUnreadable =
-    doing !== 'written' &&
-    (code === 'EIO' || /Input\/output error|\.ldb: Invalid argument/.test(cause.message));
-  if (code === 'LEVEL_CORRUPTION' || isUnreadable) {
+  const isRead = doing !== 'written';
+  if (isRead && (code === 'EIO' || cause.message.includes('Input/output error'))) {
+    return new UnreadableError(location, cause);
+  }
+  if (code === 'LEVEL_CORRUPTION' || (isRead && cause.message.includes('.ldb: Invalid argument'))) {
     return new DamageError(location, cause.message, undefined, { cause });
   }
   return new StorageError(

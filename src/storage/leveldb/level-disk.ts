@@ -179,14 +179,14 @@ export class LevelDisk implements Disk {
   }
 
   #toDatabase(level: BufferLevel, isLog: boolean): Database {
-      const { meters, isSynced } = this;
-      if (!isLog) return new LevelDatabase(level, meters.kv, isSynced);
-      // Preallocation is used only on Linux. It is not known to help elsewhere, and on Windows a
-      // file that LevelDB has open cannot be opened a second time.
-      const isPreallocated = isSynced && process.platform === 'linux';
-      const preallocation = isPreallocated ? new Preallocation(level.location) : null;
-      const onWritten = (bytes: number): void => void (meters.raftBytes += bytes);
-      return new LevelDatabase(level, meters.raft, isSynced, preallocation, onWritten);
+    const { meters, isSynced } = this;
+    if (!isLog) return new LevelDatabase(level, meters.kv, isSynced);
+    // Preallocation is used only on Linux. It is not known to help elsewhere, and on Windows a
+    // file that LevelDB has open cannot be opened a second time.
+    const isPreallocated = isSynced && process.platform === 'linux';
+    const preallocation = isPreallocated ? new Preallocation(level.location) : null;
+    const onWritten = (bytes: number): void => void (meters.raftBytes += bytes);
+    return new LevelDatabase(level, meters.raft, isSynced, preallocation, onWritten);
   }
 
   async unreadableEnds(name: string): Promise<UnreadableEnd[]> {
