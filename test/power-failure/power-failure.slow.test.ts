@@ -10,6 +10,7 @@ import {
   cutAllAtOnce,
   cutAnywhere,
   damageWithout,
+  distinct,
   NEEDLESS,
   Replay,
   syncPlacesIn,
@@ -97,28 +98,25 @@ test('a member survives a power cut at each step of reopening its key space', op
   }
 });
 
-test(
-  'a member survives a power cut at each step of a recovery that drops its logs',
-  options,
-  async () => {
-    const isCopy = (step: Step) => step.type === 'rename' && step.to.endsWith('.kept');
-    const recording = life.recordings.find(({ steps }) => steps.some(isCopy));
-    assert.ok(recording, 'no member has started without hard links');
-    const random = new SeededRandom(seed);
-    const replay = new Replay(recording);
-    let isRecovering = false;
-    for (let step; (step = replay.next);) {
-      replay.step();
-      if (step.type === 'mark') continue;
-      const isOnKeptLog = ('to' in step ? step.to : step.path).includes('.kept');
-      if (isOnKeptLog) isRecovering = step.type !== 'remove';
-      if (!isOnKeptLog && !isRecovering) continue;
-      for (const cut of [...corners, randomCut(random)]) {
-        assert.equal(await replay.restart(replay.disk.imageAfter(cut)), null);
-      }
-    }
-  },
-);
+test('a member survives a power cut during a recovery that drops its logs', options, async () => {
+  const isCopy = (step: Step) => step.type === 'rename' && step.to.endsWith('.kept');
+  const recording = life.recordings.find(({ steps }) => steps.some(isCopy));
+  assert.ok(recording, 'no member has started without hard links');
+  const random = new SeededRandom(seed);
+  const replay = new Replay(recording);
+  let isRecovering = false;
+  for (let step; (step = replay.next);) {
+    replay.step();
+    if (step.type === 'mark') continue;
+    const isOnKeptLog = ('to' in step ? step.to : step.path).includes('.kept');
+    if (isOnKeptLog) isRecovering = step.type !== 'remove';
+    if (!isOnKeptLog && !isRecovering) continue;
+    // A cut right before a sync can lose any of the changes since the previous sync.
+    if (replay.next?.type !== 'sync') continue;
+    const images = [...corners, randomCut(random)].map((cut) => replay.disk.imageAfter(cut));
+    for (const image of distinct(images)) assert.equal(await replay.restart(image), null);
+  }
+});
 
 test('omitting the syncs at any one place lets a power cut break a promise', options, async (t) => {
   const places = [...syncPlacesIn(life.recordings)].filter((place) => !(place in NEEDLESS));

@@ -97,6 +97,11 @@ export async function cutAnywhere(recording: Recording, count: number, random: S
   }
 }
 
+/** Omits equal images, which would only cost time. */
+export function distinct(images: readonly Image[]): Image[] {
+  return images.filter((one) => images.find((other) => isDeepStrictEqual(other, one)) === one);
+}
+
 /** Places where a missing sync has no effect, with the reason. */
 export const NEEDLESS: Readonly<Record<SyncPlace, string>> = {
   'LevelDB: content of *.dbtmp':
@@ -138,9 +143,7 @@ export async function damageWithout(
       if (replay.step() === place) cutsLeft = LATER_SYNCS;
       if (recording.steps[replay.at]?.type !== 'sync' || cutsLeft-- <= 0) continue;
       const images = corners.map((cut) => replay.disk.imageAfter(cut));
-      for (const image of images) {
-        // Equal images would only cost time.
-        if (images.find((other) => isDeepStrictEqual(other, image)) !== image) continue;
+      for (const image of distinct(images)) {
         const found = await replay.restart(image);
         if (found !== null) return found;
       }
