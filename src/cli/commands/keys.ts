@@ -3,6 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { keyOf } from '../../client/messages.js';
 import { FIRST_PAGE_KEYS, nextPageKeys } from '../../client/ranges.js';
 import { wholeNumber } from '../../config/option.js';
+import { IS_WINDOWS } from '../../lib/files.js';
 import {
   type DeleteRangeRequest,
   type DeleteRangeResponse,
@@ -167,10 +168,14 @@ export const putFlags = {
  */
 export async function putRequest(
   { args: [key = '', text], flags }: Operation<typeof putFlags>,
-  stdin?: NodeJS.ReadableStream,
+  stdin?: NodeJS.ReadStream,
 ): Promise<Input<PutRequest>> {
   const ignoreValue = flags['ignore-value'];
   const readsValue = stdin && text === undefined && !ignoreValue;
+  if (readsValue && stdin.isTTY) {
+    const endOfInput = IS_WINDOWS ? 'Ctrl-Z and Enter' : 'Ctrl-D';
+    note(`Type the value, and end it with ${endOfInput}. Line breaks become part of the value:`);
+  }
   const value = readsValue ? await buffer(stdin) : Buffer.from(text ?? '');
   const hasValue = text !== undefined || value.length > 0;
   if (ignoreValue ? hasValue : !hasValue) {

@@ -37,16 +37,20 @@ export const txn = request({
     'execute if all compares succeed, and requests to execute otherwise. ' +
     'A compare is a line such as mod("key") > "0". Its target is create, mod, version, ' +
     'value or lease, and its operator is =, !=, < or >. Double-quoted strings use JSON escapes.',
-  flags: { interactive: { ...toggle('prompt for each list'), alias: 'i' } },
+  flags: {
+    interactive: { ...toggle('prompt for each list, even without a terminal'), alias: 'i' },
+  },
   examples: [
     `printf 'version("lock") = "0"\\n\\nput lock me\\n\\nget lock\\n\\n' | raftkv txn  # ` +
       'creates the key "lock", or shows its owner if it exists',
   ],
   method: KVService.Txn,
   async request({ flags }) {
+    const { isTTY } = process.stdin;
+    if (isTTY) note('Type one item per line, and end each list with an empty line.');
     const lines = linesOfStdin();
     const readList = async (prompt: string) => {
-      if (flags.interactive) note(prompt);
+      if (flags.interactive || isTTY) note(prompt);
       const list: string[] = [];
       for (;;) {
         const { done, value } = await lines.next();
