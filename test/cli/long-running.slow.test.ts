@@ -2,7 +2,15 @@
 // of its own.
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
-import { closeSync, cpSync, mkdtempSync, openSync, readFileSync, rmSync } from 'node:fs';
+import {
+  closeSync,
+  cpSync,
+  mkdtempSync,
+  openSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -30,7 +38,9 @@ after(async () => {
 });
 
 const running: Running[] = [];
+const workers: (() => void)[] = [];
 afterEach(async () => {
+  for (const finish of workers.splice(0)) finish();
   for (const one of running.splice(0)) await one.kill();
 });
 
@@ -78,7 +88,8 @@ test('lock passes -h and --help on to its command', { skip }, async () => {
 });
 
 test('lock ends its command when the lock is lost, first with SIGTERM', { skip }, async () => {
-  const script = 'trap "echo terminated" TERM; echo $$; while :; do sleep 0.1; done';
+  // The shell would report on stderr that the signal has ended `sleep`.
+  const script = 'trap "echo terminated" TERM; echo $$; while :; do sleep 0.1; done 2>/dev/null';
   const holder = start(['lock', '--ttl=30', 'lost', 'sh', '-c', script]);
   const [, pid = ''] = await holder.said(/^(\d+)\n/m);
   await printed('del', '--prefix', 'lost/');
@@ -123,19 +134,111 @@ const hasScript = /util-linux/.test(
   spawnSync('script', ['--version'], { encoding: 'utf8' }).stdout ?? '',
 );
 
-test('Ctrl-C sends one SIGINT to the command of lock', { skip: skip || !hasScript }, async () => {
+/** Runs a line of the shell in a terminal. */
+const inTerminal = (line: string) =>
+  start(['-qec', line, '/dev/null'], { stdin: 'pipe', program: ['script'] });
+const RAFTKV = `"${process.execPath}" "${executable}"`;
+const withTerminal = { skip: skip || !hasScript };
+
+test('Ctrl-C sends one SIGINT to the command of lock', withTerminal, async () => {
   // A shell would count two signals that come together as one.
   const tell =
     'let count = 0; process.on("SIGINT", () => count++); console.log("ready"); setInterval(() => count && console.log("got"), 10); ' +
     'process.on("SIGTERM", () => { console.log(`count=${count}`); process.exit(); })';
   const line = `echo pid=$$; exec "${process.execPath}" "${executable}" lock front '${process.execPath}' -e '${tell}'`;
-  const terminal = start(['-qec', line, '/dev/null'], { stdin: 'pipe', program: ['script'] });
+  const terminal = inTerminal(line);
   const [, pid = ''] = await terminal.said(/pid=(\d+)/);
   await terminal.said(/ready/);
   terminal.writeInput('\x03');
   await terminal.said(/got/);
   process.kill(Number(pid), 'SIGTERM');
   await terminal.said(/count=1\r\n/);
+});
+
+/** A script that reports SIGTERM, but continues until it is deleted. */
+function worker() {
+  const file = join(folder, 'worker.sh');
+  const trap = 'trap "echo got TERM" TERM';
+  writeFileSync(file, `${trap}; echo working; while test -e "$0"; do sleep 0.05; done`);
+  const finish = () => rmSync(file, { force: true });
+  workers.push(finish);
+  return { line: `sh ${file}`, finish };
+}
+
+for (const [kind, script] of Object.entries({
+  'a child': 'WORK; echo continued',
+  'a child without environment': 'env -i WORK; echo continued',
+  'a child in another process group': 'timeout 1000 WORK; echo continued',
+  'an orphan': '(WORK &); exec sleep 1000',
+})) {
+  test(`lock passes SIGTERM to ${kind} of its command, and waits for it`, { skip }, async () => {
+    const { line, finish } = worker();
+    const holder = start(['lock', 'tree', 'sh', '-c', script.replace('WORK', line)]);
+    await holder.said(/working/);
+    holder.signal('SIGTERM');
+    await holder.said(/got TERM[^]*waiting for/);
+    assert.equal((await keysBelow('tree/')).length, 1);
+    finish();
+    assert.equal(await holder.ended, 143);
+    assert.doesNotMatch(holder.stdout, /continued/);
+    assert.deepEqual(await keysBelow('tree/'), []);
+  });
+}
+
+test('lock kills the children of its command when the lock is lost', { skip }, async () => {
+  const holder = start(['lock', 'killed', 'sh', '-c', `${worker().line}; true`]);
+  await holder.said(/working/);
+  await printed('del', '--prefix', 'killed/');
+  await until('no process has the output open', () => !holder.isRunning);
+  assert.equal(await holder.ended, 75);
+});
+
+test('lock does not wait for a daemon that its command has started', { skip }, async () => {
+  const holder = start(['lock', 'daemon', 'sh', '-c', `setsid ${worker().line} >/dev/null 2>&1 &`]);
+  await until('it ends', () => !holder.isRunning);
+  assert.equal(await holder.ended, 0);
+});
+
+test('the command of lock reads from stdin and from /dev/tty', withTerminal, async () => {
+  const script = 'echo ready; read a; read b </dev/tty; echo "$a and $b"';
+  const terminal = inTerminal(`${RAFTKV} lock tty sh -c '${script}' | cat`);
+  await terminal.said(/ready/);
+  terminal.writeInput('one\ntwo\n');
+  await terminal.said(/one and two/);
+  assert.equal(await terminal.ended, 0);
+});
+
+test('a second Ctrl-C terminates the background processes of lock', withTerminal, async () => {
+  const { line, finish } = worker();
+  const terminal = inTerminal(`exec ${RAFTKV} lock twice sh -c '${line} & wait'`);
+  await terminal.said(/working/);
+  terminal.writeInput('\x03');
+  await terminal.said(/waiting for/);
+  terminal.writeInput('\x03');
+  await terminal.said(/got TERM/);
+  assert.equal((await keysBelow('twice/')).length, 1);
+  finish();
+  assert.equal(await terminal.ended, 130);
+});
+
+test('watch passes SIGTERM to its command, and waits for it', { skip }, async () => {
+  const { line, finish } = worker();
+  await printed('put', 'watched', 'x');
+  const watching = start(['watch', 'watched', '--rev=1', '--', 'sh', '-c', `${line}; true`]);
+  await watching.said(/working/);
+  watching.signal('SIGTERM');
+  await watching.said(/got TERM[^]*waiting for/);
+  finish();
+  assert.equal(await watching.ended, 'SIGTERM');
+});
+
+test('put and txn prompt at a terminal', withTerminal, async () => {
+  const terminal = inTerminal(`${RAFTKV} put typed && ${RAFTKV} txn`);
+  await terminal.said(/Type the value.*Ctrl-D/);
+  terminal.writeInput('text\n\x04');
+  await terminal.said(/OK[^]*empty line[^]*compares:/);
+  terminal.writeInput('\nget typed\n\n\n');
+  await terminal.said(/SUCCESS\s+typed\s+text/);
 });
 
 test('elect leads until it is interrupted or has lost the leadership', { skip }, async () => {
@@ -204,6 +307,19 @@ test('signals end a command that is process 1', { skip: skip || !hasNamespaces }
       assert.deepEqual(await keysBelow('first/'), []);
     }
   }
+});
+
+const WITH_PROC = [...AS_PROCESS_1, '--mount-proc'] as const;
+const canMountProc = spawnSync(WITH_PROC[0], [...WITH_PROC.slice(1), 'true']).status === 0;
+
+test('lock as process 1 does not wait for zombies', { skip: skip || !canMountProc }, async () => {
+  const { line, finish } = worker();
+  const program = [...WITH_PROC, process.execPath, executable];
+  const holder = start(['lock', 'zombie', 'sh', '-c', `${line} &`], { program });
+  await holder.said(/waiting for/);
+  finish();
+  await until('it ends', () => !holder.isRunning);
+  assert.equal(await holder.ended, 0);
 });
 
 test('watch runs a command for each event, until one fails', { skip }, async () => {

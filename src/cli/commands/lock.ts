@@ -1,11 +1,8 @@
-import type { ChildProcess } from 'node:child_process';
-import { isatty } from 'node:tty';
 import type { ClusterClient } from '../../client/cluster-client.js';
 import type { Coordinator } from '../../coordination/index.js';
 import { candidateKeys, readOldest } from '../../coordination/recipes/own-keys.js';
 import { MAX_TIMER_MS } from '../../lib/clock.js';
 import { asError, RaftkvError } from '../../lib/errors.js';
-import { IS_WINDOWS } from '../../lib/files.js';
 import { silentLogger } from '../../lib/logger.js';
 import { onAbort } from '../../lib/on-abort.js';
 import { KVService } from '../../rpc/generated/etcdserverpb.js';
@@ -14,7 +11,8 @@ import { withLongRunningClient, writeResponse } from '../connect.js';
 import { badArguments, commandError, ExitCode, Failure } from '../failure.js';
 import { parsed, parseTtlSeconds, toggle } from '../flags.js';
 import { note, writeResult } from '../output.js';
-import { interruption, startProgram, waitForExit } from '../processes.js';
+import { interruption } from '../processes.js';
+import { Program } from '../program.js';
 import { keyLines } from './keys.js';
 
 /**
@@ -65,10 +63,12 @@ export const lock = defineCommand({
   usage: 'lock <name> [command arg...]',
   description:
     'Acquires a named lock and runs a command while holding it. Exits with the exit code of the ' +
-    'command. Without a command, raftkv prints the key of the lock and holds the lock until you ' +
+    'command, after its child processes have ended too. ' +
+    'Without a command, raftkv prints the key of the lock and holds the lock until you ' +
     'interrupt it. The command receives the environment variables ETCD_LOCK_KEY and ' +
     'ETCD_LOCK_REV; the revision increases with each new holder. When the lock is lost or at ' +
-    'risk, the command gets SIGTERM, followed by SIGKILL after a twelfth of the TTL; the exit ' +
+    'risk, the command and its child processes get SIGTERM, ' +
+    'followed by SIGKILL after a twelfth of the TTL; the exit ' +
     `code is then ${ExitCode.lockLost}. If raftkv is stopped with kill -9, the command continues ` +
     'to run, even though another client can acquire the lock. To be safe, the resource that the ' +
     'lock protects should reject any ETCD_LOCK_REV that is lower than the highest one it has ' +
@@ -87,13 +87,8 @@ export const lock = defineCommand({
   maxOwnArgs: 2,
   async run({ args: [name = '', ...command], flags, globals }) {
     const ttlMs = flags.ttl * 1000;
-    let program: ChildProcess | undefined;
-    const interrupted = interruption((signal) => {
-      // Forward the signal unless it came from the terminal, which has already sent it to the
-      // user's command too. On Windows, all signals come from the terminal.
-      const isFromTerminal = IS_WINDOWS || (signal === 'SIGINT' && [0, 1, 2].some(isatty));
-      if (!isFromTerminal) program?.kill(signal);
-    });
+    let program: Program | undefined;
+    const interrupted = interruption((signal) => program?.forward(signal));
     const hold = async (coordinator: Coordinator, client: ClusterClient) => {
       const held = await coordinator.lock(name, { ttlMs, signal: interrupted });
       const lost = held.signal;
@@ -106,7 +101,7 @@ export const lock = defineCommand({
           throw new Failure(ExitCode.lockLost, message());
         }
         const environment = { ETCD_LOCK_KEY: held.key, ETCD_LOCK_REV: String(held.token) };
-        program = startProgram(command, environment, 'inherit');
+        program = new Program(command, environment, 'inherit');
         const stopListening = onAbort(lost, () => {
           program?.kill('SIGTERM');
           const graceMs = Math.min(ttlMs * GRACE_PART, MAX_TIMER_MS);
@@ -114,7 +109,7 @@ export const lock = defineCommand({
           note(`${message()}; terminating the command`);
         });
         // Remove the listener before the lock is released, because a release also aborts `lost`.
-        const exitCode = await waitForExit(program).finally(stopListening);
+        const exitCode = await program.waitForAll().finally(stopListening);
         return lost.aborted ? ExitCode.lockLost : exitCode;
       } finally {
         await held.release();

@@ -1,5 +1,7 @@
+import { constants } from 'node:os';
 import { ClientError } from '../../client/errors.js';
 import type { WatchResponse } from '../../client/types.js';
+import { IS_WINDOWS } from '../../lib/files.js';
 import { ResponseHeader } from '../../rpc/generated/etcdserverpb.js';
 import { Event } from '../../rpc/generated/mvccpb.js';
 import { defineCommand, type Globals } from '../command.js';
@@ -7,7 +9,8 @@ import { withLongRunningClient } from '../connect.js';
 import { badArguments, commandError, ExitCode, Failure } from '../failure.js';
 import { integer, rangeFields, toggle } from '../flags.js';
 import { fieldLines, jsonLine, type Output, plainMessage, quote, writeOut } from '../output.js';
-import { startProgram, waitForExit } from '../processes.js';
+import { interruption } from '../processes.js';
+import { Program } from '../program.js';
 import { keyLines } from './keys.js';
 
 function formatEvents({ header, events }: WatchResponse, globals: Globals): Output {
@@ -42,22 +45,40 @@ function formatEvents({ header, events }: WatchResponse, globals: Globals): Outp
   ]);
 }
 
+type Runner = (environment: Readonly<Record<string, string>>) => Promise<void>;
+
+/** Returns a function that runs the command. A signal ends the command first, and then raftkv. */
+function commandRunner(command: readonly string[]): Runner {
+  let program: Program | undefined;
+  const interrupted = interruption((signal) => (program ? program.forward(signal) : endBy(signal)));
+  return async (environment) => {
+    program = new Program(command, environment, 'ignore');
+    const code = await program.exited;
+    if (interrupted.aborted) {
+      await program.waitForAll();
+      endBy(interrupted.reason as NodeJS.Signals);
+    }
+    program = undefined;
+    if (code !== 0) throw commandError(`command ${command.join(' ')} ended with exit code ${code}`);
+  };
+}
+
+/** Ends this process as the signal would without a listener. */
+function endBy(signal: NodeJS.Signals): never {
+  if (!IS_WINDOWS) process.removeAllListeners(signal).kill(process.pid, signal);
+  // Process 1 of a container survives the signal.
+  process.exit(128 + constants.signals[signal]);
+}
+
 /** Runs the command once for each event, in order. */
-async function runForEach(
-  { header, events }: WatchResponse,
-  command: readonly string[],
-): Promise<void> {
+async function runForEach({ header, events }: WatchResponse, run: Runner): Promise<void> {
   for (const { type, kv } of events) {
-    const environment = {
+    await run({
       ETCD_WATCH_REVISION: String(header.revision),
       ETCD_WATCH_EVENT_TYPE: `"${type.toUpperCase()}"`,
       ETCD_WATCH_KEY: quote(kv.key),
       ETCD_WATCH_VALUE: quote(kv.value),
-    };
-    const code = await waitForExit(startProgram(command, environment, 'ignore'));
-    if (code !== 0) {
-      throw commandError(`command ${command.join(' ')} ended with exit code ${code}`);
-    }
+    });
   }
 }
 
@@ -102,11 +123,12 @@ export const watch = defineCommand({
       prevKv: flags['prev-kv'],
       progressNotify: flags['progress-notify'],
     };
+    const run = command.length > 0 ? commandRunner(command) : undefined;
     try {
       await withLongRunningClient(globals, async (client) => {
         for await (const response of client.watch(from, options)) {
           if (!(await writeOut(formatEvents(response, globals)))) return;
-          if (command.length > 0) await runForEach(response, command);
+          if (run) await runForEach(response, run);
         }
       });
     } catch (thrown) {
