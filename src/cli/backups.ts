@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import type { BackupStore, ListedFile } from '../backup/stores/store.js';
 import { backupLocation } from '../config/option.js';
 import { parseS3Url } from '../config/urls.js';
+import { shellWord } from '../lib/shell.js';
 import { commandError, ExitCode } from './failure.js';
 import { parsed, value } from './flags.js';
 import { interruption } from './processes.js';
@@ -72,7 +73,7 @@ export async function findBackup(store: BackupStore, name: string | null): Promi
     if (other === undefined) return newest;
     throw commandError(
       `cannot tell whether ${newest.name} or ${other.name} is the backup to restore; ` +
-        `choose a file from \`raftkv snapshot list ${location}\``,
+        `choose a file from \`raftkv snapshot list ${shellWord(location)}\``,
     );
   }
   // For a local file, skip the listing: the file's size is not needed, and we may lack permission

@@ -16,6 +16,7 @@ import { sendRequest } from '../lib/http.js';
 import { formatId, shownName } from '../lib/ids.js';
 import { MIN_FREE_BYTES } from '../lib/limits.js';
 import { lookupUntil } from '../lib/names.js';
+import { shellWord } from '../lib/shell.js';
 import { notAnswering } from '../member/status/verdict.js';
 import { descriptorLimit } from '../net/descriptors.js';
 import { identityAtStart } from '../server/data-directory.js';
@@ -154,7 +155,7 @@ function checkDirectory(directory: string, quotaBytes: number): Promise<Finding[
     if (existing === path && isExposed(path)) {
       const mode = (fs.statSync(path).mode & 0o777).toString(8);
       const found = `${path} is accessible to other users (mode ${mode})`;
-      findings.push(warning(check, found, `chmod 700 ${path}`));
+      findings.push(warning(check, found, `chmod 700 ${shellWord(path)}`));
     }
     const { bavail, bsize, type } = fs.statfsSync(existing);
     const problem = UNSUITABLE_FILE_SYSTEMS.get(type);

@@ -18,6 +18,7 @@ import { formatId } from '../lib/ids.js';
 import { STOP_MARGIN_MS } from '../lib/limits.js';
 import type { Logger } from '../lib/logger.js';
 import { keepNextTickFast } from '../lib/next-tick.js';
+import { shellWord } from '../lib/shell.js';
 import { COMMIT, VERSION, versionText } from '../lib/version.js';
 import { checkBeforeStart } from '../server/data-directory.js';
 import type { Server } from '../server/server.js';
@@ -86,7 +87,7 @@ export async function runServer(readFlags: () => serverFlags.FlagTexts): Promise
     if (walDir !== null) prepareDataDir(walDir, '--wal-dir');
     const exposed = listDirectories(config)
       .filter(isExposed)
-      .map((path) => `${path} is accessible to other users; run chmod 700 ${path}`);
+      .map((path) => `${path} is accessible to other users; run chmod 700 ${shellWord(path)}`);
     const { openLogger } = await import('./logging.js');
     const loaded = { config, warnings: [...warnings, ...exposed] };
     const logger = openLogger(config);

@@ -3,6 +3,7 @@ import { statSync, writeFileSync } from 'node:fs';
 import { readFile, stat } from 'node:fs/promises';
 import { modeOfOthers } from '../lib/files.js';
 import type { Logger } from '../lib/logger.js';
+import { shellWord } from '../lib/shell.js';
 import { PeerSecret, type Secrets } from '../tls/peer-secret.js';
 import type { TlsPlan } from '../tls/port-tls.js';
 import { readablePath, unreadable } from './credentials.js';
@@ -109,7 +110,10 @@ export function* peerSecretWarnings(port: PeerPort, names: OptionNames): Iterabl
   }
   const path = port.peerSecretFile;
   if (path !== null && isReadableByOthers(path)) {
-    yield `${names.peerSecretFile} ${path} is accessible to other users; run chmod 600 ${path}`;
+    yield (
+      `${names.peerSecretFile} ${path} is accessible to other users; ` +
+      `run chmod 600 ${shellWord(path)}`
+    );
   }
 }
 

@@ -85,6 +85,19 @@ test(
   },
 );
 
+test('the restart command works in a folder with any name', { skip }, async () => {
+  const dataDir = join(folder, `raftkv-main (1) it's $HOME`);
+  const cluster = dev(['--members=1', `--data-dir=${dataDir}`]);
+  const [pid] = await ready(cluster);
+  await printed('put', 'kept', 'yes');
+  process.kill(pid!, 'SIGKILL');
+  const [, line] = await cluster.said(/restart it with: (.*)\n/);
+  const restarted = new Running(['-c', `exec ${line}`], {}, { program: ['sh'] });
+  running.push(restarted);
+  await restarted.said(/ready to serve/);
+  assert.equal(await printed('get', 'kept'), 'kept\nyes\n');
+});
+
 test('fails before it starts a member when a port is in use', { skip }, async () => {
   const holder = createServer().listen(basePort + 11, '127.0.0.1');
   await new Promise((resolve) => holder.once('listening', resolve));

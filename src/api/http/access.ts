@@ -1,6 +1,7 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { isIP } from 'node:net';
 import type { TLSSocket } from 'node:tls';
+import { shellWord } from '../../lib/shell.js';
 import { sendText } from './http-server.js';
 
 /**
@@ -133,7 +134,7 @@ function unknownHost(host: string): string {
     `raftkv does not accept requests for the host name ${name}, ` +
     'because they could come from a malicious web page (DNS rebinding).\n' +
     'Use an address or an advertised name of this member, ' +
-    `or allow the name with --host-whitelist ${name}.\n`
+    `or allow the name with --host-whitelist ${shellWord(host)}.\n`
   );
 }
 
@@ -141,6 +142,6 @@ function unknownOrigin(origin: string | undefined): string {
   const page = origin === undefined ? 'another site' : JSON.stringify(origin);
   return (
     `raftkv does not accept requests from web pages served by ${page}.\n` +
-    `To allow them, start the member with --cors ${JSON.stringify(origin ?? '*')}.\n`
+    `To allow them, start the member with --cors ${shellWord(origin ?? '*')}.\n`
   );
 }

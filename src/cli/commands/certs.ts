@@ -3,6 +3,7 @@ import { isIP } from 'node:net';
 import { join, resolve } from 'node:path';
 import { wholeNumber } from '../../config/option.js';
 import { formatAddress, isLoopback } from '../../config/urls.js';
+import { shellExport, shellWord } from '../../lib/shell.js';
 import {
   Authority,
   AUTHORITY_DAYS,
@@ -84,10 +85,6 @@ const isForPods = ({ hosts }: CertificateOwner): boolean =>
   hosts.some((host) => host.startsWith('*.'));
 const isForMachine = (holder: CertificateOwner): boolean => isMember(holder) && !isForPods(holder);
 
-function shellWord(text: string): string {
-  return /^[\w.,:@/-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
-}
-
 /**
  * Formats the instructions for using a certificate. For a member, the result is a configuration
  * file. For a client or the Helm chart, it is a list of shell commands.
@@ -109,8 +106,8 @@ function formatSettings(own: Issued, all: readonly Issued[]): string {
       .join();
     return (
       `# For the client ${name}:\n` +
-      `export RAFTKV_CERT_DIR=${shellWord(resolve(folder))}\n` +
-      (endpoints && `export RAFTKV_ENDPOINTS=${shellWord(endpoints)}\n`)
+      `${shellExport('RAFTKV_CERT_DIR', resolve(folder))}\n` +
+      (endpoints && `${shellExport('RAFTKV_ENDPOINTS', endpoints)}\n`)
     );
   }
   const peers = addresses(PEER_PORT);

@@ -85,9 +85,10 @@ export function joiningSettings(
   };
 }
 
+/** Uses double quotes, as etcdctl does, and escapes what a shell would expand within them. */
 export function settingLines(settings: Readonly<Record<string, string>>): string {
   return Object.entries(settings)
-    .map(([variable, text]) => `${variable}=${quote(text)}`)
+    .map(([variable, text]) => `${variable}=${quote(text).replace(/[$`]/g, '\\$&')}`)
     .join('\n');
 }
 

@@ -1,13 +1,14 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import * as fs from 'node:fs';
-import { join, relative, resolve } from 'node:path';
+import { join, relative, resolve, sep } from 'node:path';
 import { text as readText } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { initialClusterText, type InitialMember } from '../../config/initial-cluster.js';
 import { createPeerSecret } from '../../config/peer-secret.js';
 import { IS_WINDOWS } from '../../lib/files.js';
 import { sendRequest } from '../../lib/http.js';
+import { shellExport, shellWord } from '../../lib/shell.js';
 import { counted } from '../../member/status/checks.js';
 import { defineCommand } from '../command.js';
 import { badArguments, commandError } from '../failure.js';
@@ -20,8 +21,8 @@ const POLL_MS = 200;
 const CLUSTER_TOKEN = 'raftkv-dev';
 /** Shell syntax for the commands that we print for the user to copy. Windows uses PowerShell. */
 const SHELL = IS_WINDOWS
-  ? { run: 'node ', set: '$env:', quote: '"', kill: 'taskkill /f /pid' }
-  : { run: '', set: 'export ', quote: '', kill: 'kill -9' };
+  ? { run: 'node ', kill: 'taskkill /f /pid' }
+  : { run: '', kill: 'kill -9' };
 
 /** The ports and files of a member. */
 export interface Layout extends InitialMember {
@@ -90,7 +91,8 @@ async function prepare(
       const start = await readText(fs.createReadStream(backup, { end: 63 })).catch(() => '');
       if (!start.startsWith('age-encryption.org/')) throw thrown;
       throw commandError(
-        `${backup} is encrypted; decrypt it first: age --decrypt -i KEY_FILE -o plain.db ${backup}`,
+        `${backup} is encrypted; decrypt it first: ` +
+          `age --decrypt -i KEY_FILE -o plain.db ${shellWord(backup)}`,
       );
     });
   }
@@ -228,11 +230,12 @@ export const dev = defineCommand({
     await prepare(directory, layouts, flags);
     const interrupted = interruption();
     const script = process.argv[1] ?? '';
+    const path = relative('', fs.realpathSync(script));
     // The commands that we print use `npx raftkv` only if the current project has installed raftkv.
     // Elsewhere, npx would download a package with that name.
     const raftkv = fs.existsSync('node_modules/raftkv')
       ? 'npx raftkv'
-      : SHELL.run + relative('', fs.realpathSync(script));
+      : SHELL.run + shellWord(path.includes(sep) ? path : `.${sep}${path}`);
     const children: Child[] = [];
     try {
       for (const layout of layouts) {
@@ -242,7 +245,7 @@ export const dev = defineCommand({
       for (const child of children) {
         child.server.once('close', () => {
           if (child.server.killed) return; // the `finally` block below has stopped it
-          const restart = `${raftkv} ${serverArguments(child, layouts).join(' ')}`;
+          const restart = `${raftkv} ${serverArguments(child, layouts).map(shellWord).join(' ')}`;
           note(`${child.name} has ended (${describeExit(child)}); restart it with: ${restart}`);
         });
       }
@@ -283,7 +286,7 @@ function welcome(
     ),
     '',
     `Open http://${endpoints[0]}/console in a browser, or try in another terminal:`,
-    `  ${SHELL.set}RAFTKV_ENDPOINTS=${SHELL.quote}${endpoints.join()}${SHELL.quote}`,
+    `  ${shellExport('RAFTKV_ENDPOINTS', endpoints.join())}`,
     `  ${raftkv} put greeting "hello, raft"`,
     `  ${raftkv} get greeting`,
     `  ${raftkv} status`,

@@ -11,6 +11,7 @@ import { SystemClock } from '../../lib/clock.js';
 import { asError } from '../../lib/errors.js';
 import { formatId, formatPaddedId, shownName } from '../../lib/ids.js';
 import { MIN_FREE_BYTES } from '../../lib/limits.js';
+import { shellWord } from '../../lib/shell.js';
 import { counted } from '../../member/status/checks.js';
 import { AuthService } from '../../rpc/generated/etcdserverpb.js';
 import {
@@ -198,7 +199,7 @@ async function execute(
     const at = revision === null ? '' : `, at revision ${revision}`;
     await writeOut([
       `Restored ${backup.location} as timeline ${formatId(id)}${at}.\n`,
-      `To undo it, restore ${saved}\n`,
+      `To undo it, restore ${shellWord(saved)}\n`,
     ]);
     return revision;
   } catch (thrown) {

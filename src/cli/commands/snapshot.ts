@@ -2,6 +2,7 @@ import { stat } from 'node:fs/promises';
 import { parseInitialCluster } from '../../config/initial-cluster.js';
 import { hasSameUrls, parseUrls, toUrls } from '../../config/urls.js';
 import { formatId } from '../../lib/ids.js';
+import { shellWord } from '../../lib/shell.js';
 import {
   findBackup,
   keyFileOrVariable,
@@ -162,7 +163,7 @@ const restore = defineCommand({
     if (fileName === null) {
       throw badArguments(
         'all members must restore the same file, so specify a file instead of a folder; ' +
-          `see raftkv snapshot list ${backup}`,
+          `see raftkv snapshot list ${shellWord(backup)}`,
       );
     }
     const revision = await withLocalFile(store, await findBackup(store, fileName), async (path) => {

@@ -1,4 +1,5 @@
 import { signal } from '@preact/signals';
+import { shellWord } from '../../lib/shell.js';
 import { call, stream } from '../data/api.js';
 import { toUint8Array } from '../data/bytes.js';
 import {
@@ -162,8 +163,8 @@ function MemberCard(member: Member) {
               label="Make leader"
               title={`Make ${name} the leader`}
               command={
-                `raftkv --endpoints ${leader.value?.client_urls?.[0] ?? 'LEADER'} move-leader ` +
-                hexId(id)
+                `raftkv --endpoints ${shellWord(leader.value?.client_urls?.[0] ?? 'LEADER')} ` +
+                `move-leader ${hexId(id)}`
               }
               onSubmit={() => call('maintenance/transfer-leadership', { targetID: id })}
             >

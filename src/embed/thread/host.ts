@@ -9,6 +9,7 @@ import { SystemClock } from '../../lib/clock.js';
 import { asError } from '../../lib/errors.js';
 import { MAX_UNREACHABLE_MS } from '../../lib/limits.js';
 import type { Logger } from '../../lib/logger.js';
+import { shellWord } from '../../lib/shell.js';
 import { keepOtherCluster } from '../../lifecycle/set-aside.js';
 import { checkBeforeStart, dataFolders, OTHER_CLUSTER } from '../../server/data-directory.js';
 import { type Server, startServer } from '../../server/server.js';
@@ -212,7 +213,7 @@ async function explainOldFiles(
   if (!isLate || over.aborted || isStopped || leaderId !== null || log.lastIndex === 0) return;
   const remedy =
     'Start the other replicas. If they are lost permanently, either run ' +
-    `\`raftkv repair --data-dir ${dataDir}\` to keep the data, ` +
+    `\`raftkv repair --data-dir ${shellWord(dataDir)}\` to keep the data, ` +
     'or stop all replicas and delete this directory to discard the data';
   logger.warn(
     { dataDir, remedy },

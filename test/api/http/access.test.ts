@@ -59,22 +59,22 @@ const rejected: [string, string, Headers, number, string][] = [
     PUT,
     { ...fetched('cross-site'), origin: evil, host: local },
     403,
-    `--cors "${evil}"`,
+    `--cors ${evil}`,
   ],
-  ['a write without Sec-Fetch-Site', PUT, { ...chrome, origin: evil }, 403, `--cors "${evil}"`],
+  ['a write without Sec-Fetch-Site', PUT, { ...chrome, origin: evil }, 403, `--cors ${evil}`],
   [
     'a write by a sandboxed frame or a file',
     PUT,
     { ...chrome, origin: 'null' },
     403,
-    '--cors "null"',
+    '--cors null',
   ],
   [
     'a write by a page on another port of this machine',
     PUT,
     { ...fetched('same-site'), origin: 'http://localhost:3000', host: local },
     403,
-    '--cors "http://localhost:3000"',
+    '--cors http://localhost:3000',
   ],
   [
     'the preflight for the content type of gRPC-Web',
@@ -88,7 +88,7 @@ const rejected: [string, string, Headers, number, string][] = [
     'GET /metrics',
     { ...fetched('cross-site'), host: local },
     403,
-    '--cors "*"',
+    "--cors '*'",
   ],
   [
     'a frame in another site',
@@ -107,7 +107,7 @@ const rejected: [string, string, Headers, number, string][] = [
     PUT,
     { ...chrome, origin: `http://evil.example:${port}`, host: `evil.example:${port}` },
     421,
-    '--host-whitelist "evil.example"',
+    '--host-whitelist evil.example',
   ],
   [
     'a read after DNS rebinding',
@@ -233,7 +233,7 @@ test('--host-whitelist applies to all clients, as in etcd', async () => {
   }
   const refused = await send(to, PUT, { host: 'evil.example:2379' });
   assert.equal(refused.status, 421);
-  assert.match(refused.text, /--host-whitelist "evil\.example"/);
+  assert.match(refused.text, /--host-whitelist evil\.example/);
 });
 
 test("--host-whitelist '*' accepts any host name from browsers too, but only pages of the member itself", async () => {
