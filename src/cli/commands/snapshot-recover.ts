@@ -2,6 +2,7 @@
 import type { EtcdBackup } from '../../backup/format/reader.js';
 import type { Client } from '../../client/client.js';
 import { keyOf } from '../../client/messages.js';
+import { RESERVED } from '../../coordination/recipes/own-keys.js';
 import { StringMap } from '../../lib/seeded-map.js';
 import { counted } from '../../member/status/checks.js';
 import { KVService } from '../../rpc/generated/etcdserverpb.js';
@@ -18,10 +19,11 @@ export const recover = defineCommand({
   usage: 'snapshot recover <location> <prefix>',
   description:
     'Copies the keys with a prefix from a snapshot to the running cluster. ' +
-    'Skips keys that exist in the cluster, and keys that had a lease.',
+    'Skips keys that exist in the cluster, keys that had a lease, and the state of jobs.',
   flags: {
     before: integer('take the keys as they were before this revision; 0 takes the latest', 0),
-    'list-deletions': toggle('only list the revisions that deleted keys with the prefix'),
+    'list-deletions': toggle('only list the revisions that deleted keys which can be recovered'),
+    'dry-run': toggle('only list the keys that would be written'),
     'backup-key-file': keyFileOrVariable,
   },
   examples: ['raftkv snapshot recover backup.db app/ --before 812'],
@@ -31,29 +33,49 @@ export const recover = defineCommand({
     await withLocalFile(store, await findBackup(store, name), (path) =>
       withBackup(path, {}, (backup) => {
         if (flags['list-deletions']) return listDeletions(backup, keyOf(prefix));
-        const before = flags.before || Infinity;
-        return withClient(globals, (client) => copyKeys(client, backup, keyOf(prefix), before));
+        const options = { before: flags.before || Infinity, isDryRun: flags['dry-run'] };
+        return withClient(globals, (client) => copyKeys(client, backup, keyOf(prefix), options));
       }),
     );
   },
 });
 
+/**
+ * The keys of a job are valid only together. The old record of a tick, or an old cursor, would make
+ * the job repeat finished ticks.
+ */
+const isJobState = (key: string): boolean => key.includes(RESERVED);
+
+const quoteKey = (key: string): string => quote(Buffer.from(key, 'latin1'));
+
+/** Omits the routine deletions of locks, leases and jobs, whose keys are never recovered. */
 async function listDeletions(backup: EtcdBackup, prefix: string): Promise<void> {
+  const leased = new StringMap<true>();
   const deletions = new Map<number, { first: string; count: number }>();
+  let current = { revision: 0, first: '', count: 0 };
   for (const { main, kv } of backup.changes(prefix)) {
+    const hadLease = leased.get(kv.key);
+    if (kv.lease === 0n) leased.delete(kv.key);
+    else leased.set(kv.key, true);
     if (kv.version > 0 || main <= backup.compactRevision) continue;
-    const { first, count } = deletions.get(main) ?? { first: kv.key, count: 0 };
-    deletions.set(main, { first, count: count + 1 });
+    if (current.revision !== main) current = { revision: main, first: kv.key, count: 0 };
+    current.count++;
+    if (!hadLease && !isJobState(kv.key)) deletions.set(main, current);
   }
   if (deletions.size === 0) note('the history in this snapshot has no such deletion');
   for (const [revision, { first, count }] of deletions) {
-    const key = quote(Buffer.from(first, 'latin1'));
+    const key = quoteKey(first);
     await writeLine(`revision ${revision} deleted ${counted(count, 'key')}, starting with ${key}`);
   }
 }
 
 /** Reads the backup twice, so that the values need not fit into memory. */
-async function copyKeys(client: Client, backup: EtcdBackup, prefix: string, before: number) {
+async function copyKeys(
+  client: Client,
+  backup: EtcdBackup,
+  prefix: string,
+  { before, isDryRun }: { readonly before: number; readonly isDryRun: boolean },
+) {
   if (before <= backup.compactRevision) {
     throw commandError(`revision ${before - 1} is compacted in this snapshot; use an older one`);
   }
@@ -66,7 +88,7 @@ async function copyKeys(client: Client, backup: EtcdBackup, prefix: string, befo
   if (revisions.size === 0) {
     throw commandError('found no keys with this prefix; see --list-deletions and --before');
   }
-  const counts = { written: 0, existing: 0, leased: 0 };
+  const counts = { written: 0, existing: 0, leased: 0, ofJobs: 0 };
   // The writers share one iterator, so each change goes to one of them.
   const changes = backup.changes(prefix);
   const write = async (): Promise<void> => {
@@ -77,16 +99,26 @@ async function copyKeys(client: Client, backup: EtcdBackup, prefix: string, befo
         counts.leased++;
         continue;
       }
+      if (isJobState(key)) {
+        counts.ofJobs++;
+        continue;
+      }
       const { succeeded } = await client.call(KVService.Txn, {
         compare: [{ key, targetUnion: { case: 'version', value: 0 } }],
-        success: [{ request: { case: 'requestPut', value: { key, value } } }],
+        success: isDryRun ? [] : [{ request: { case: 'requestPut', value: { key, value } } }],
       });
       counts[succeeded ? 'written' : 'existing']++;
+      if (isDryRun && succeeded) await writeLine(quoteKey(key));
     }
   };
   await Promise.all(Array.from({ length: CONCURRENT_WRITES }, write));
   await writeLine(
-    `Recovered ${counted(counts.written, 'key')}. ` +
+    `${isDryRun ? 'Would recover' : 'Recovered'} ${counted(counts.written, 'key')}. ` +
       `Skipped ${counts.existing} that existed, and ${counts.leased} with a lease.`,
   );
+  if (counts.ofJobs > 0) {
+    await writeLine(
+      `Skipped ${counted(counts.ofJobs, 'key')} of jobs, so that no tick runs again.`,
+    );
+  }
 }
