@@ -1,3 +1,4 @@
+import type { TableConstructorOptions } from 'cli-table3';
 import { formatId } from '../lib/ids.js';
 import type { Field, MessageType } from '../rpc/message.js';
 import type { Globals } from './command.js';
@@ -100,33 +101,32 @@ function fieldText({ kind, enumType, isBig }: Field, value: unknown, hex: boolea
 
 type Row = readonly string[];
 
-function columnWidths([head = [], ...rows]: readonly Row[]): number[] {
-  return head.map((title, column) =>
-    Math.max(title.length, ...rows.map((row) => row[column]?.length ?? 0)),
-  );
+/** Draws a table without colors, and without lines between the rows. */
+async function drawTable(
+  rows: readonly Row[],
+  options: TableConstructorOptions,
+): Promise<string[]> {
+  const { default: Table } = await import('cli-table3');
+  const style = { head: [], border: [], compact: true, ...options.style };
+  const table = new Table({ ...options, style });
+  for (const row of rows) table.push([...row]);
+  const lines = table.toString().split('\n');
+  return lines.map((line) => `${line.trimEnd()}\n`);
 }
 
 /**
  * Formats rows as comma-separated lines or, with -w table, as a table. As in etcdctl, the table has
  * centered headings, right-aligned cells, and no lines between rows.
  */
-export function formatRows({ format }: Globals, head: Row, rows: readonly Row[]): Output {
+export async function formatRows(
+  { format }: Globals,
+  head: Row,
+  rows: readonly Row[],
+): Promise<Output> {
   if (format !== 'table') return rows.map((row) => `${row.join(', ')}\n`);
-  const widths = columnWidths([head, ...rows]);
-  const rule = (left: string, cross: string, right: string) =>
-    `${left}${widths.map((width) => '─'.repeat(width + 2)).join(cross)}${right}\n`;
-  const line = (cells: Row) =>
-    `│ ${cells.map((cell, column) => cell.padStart(widths[column] ?? 0)).join(' │ ')} │\n`;
-  const titles = head.map((title, column) =>
-    title.padEnd(Math.ceil((title.length + (widths[column] ?? 0)) / 2)),
-  );
-  return [
-    rule('┌', '┬', '┐'),
-    line(titles),
-    rule('├', '┼', '┤'),
-    ...rows.map(line),
-    rule('└', '┴', '┘'),
-  ];
+  // cli-table3 accepts cells as headings, although its types allow only strings.
+  const titles = head.map((content) => ({ content, hAlign: 'center' })) as unknown as string[];
+  return drawTable(rows, { head: titles, colAligns: head.map(() => 'right') });
 }
 
 /** The width of the terminal, or of the variable COLUMNS. Undefined if there is neither. */
@@ -155,13 +155,16 @@ export function wrappedLines(text: string): string[] {
   return [...lines, `${line}\n`];
 }
 
+const NO_BORDERS = Object.fromEntries(
+  ['top', 'bottom']
+    .flatMap((edge) => [edge, `${edge}-left`, `${edge}-mid`, `${edge}-right`])
+    .concat('left', 'middle', 'right')
+    .map((part) => [part, '']),
+);
+
 /** Formats rows as lines with aligned columns. */
-export function alignedLines(rows: readonly Row[]): string[] {
-  const widths = columnWidths(rows);
-  return rows.map((row) => {
-    const cells = row.map((cell, column) => cell.padEnd(widths[column] ?? 0));
-    return `${cells.join('  ').trimEnd()}\n`;
-  });
+export function alignedLines(rows: readonly Row[]): Promise<string[]> {
+  return drawTable(rows, { chars: NO_BORDERS, style: { 'padding-left': 0, 'padding-right': 2 } });
 }
 
 /** Quotes bytes in a form that both Go and the shell command `printf %b` can decode. */

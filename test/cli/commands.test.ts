@@ -378,6 +378,8 @@ test('snapshot recover writes back only the missing keys that had no lease', asy
     /^.* 1 key, .*gone"\nrevision (\d+) deleted 4 keys, .*\n$/.exec(listed) ?? [];
   await assertPrints({
     [recover]: /^Recovered 0 keys. Skipped 1 that existed/,
+    [`${recover} --before=${revision} --dry-run`]:
+      /^(".*\/(a|binary)"\n){2}Would recover 2 keys. Skipped 1 that existed, and 1 with a lease.\n$/,
     [`${recover} --before=${revision}`]:
       'Recovered 2 keys. Skipped 1 that existed, and 1 with a lease.\n',
     'get --prefix é --print-value-only': `last\n${binary.toString('latin1')}\nnew\n`,
@@ -389,6 +391,30 @@ test('snapshot recover writes back only the missing keys that had no lease', asy
     [`${recover} --before=${revision}`]: [1, /is compacted in this snapshot; use an older one/],
     [`${recover}typo`]: [1, /found no keys with this prefix/],
   });
+});
+
+test('snapshot recover does not repeat a tick, or list routine deletions', async () => {
+  await using coordinator = node.coordinator({ namespace: 'shop/' });
+  const file = `"${join(folder, 'tick.db')}"`;
+  const save = () => printed(`snapshot save ${file}`);
+  const next = new Date('2100-01-01T00:00:00Z');
+  await printed('put shop/price 1');
+  const job = coordinator.job('report', (after) => (after < next ? next : null), save);
+  await job.runNow();
+  await until('it has run', async () => (await job.status()).lastSuccess !== undefined);
+  await job.close();
+  await coordinator.withLock('lock', () => printed('del shop/price'));
+
+  assert.match(await printed(`snapshot recover ${file} shop/`), /^Recovered 1 key\./);
+  assert.doesNotMatch(await printed('job status shop/report'), /pending/);
+  // An old cursor would repeat the ticks since the backup.
+  await printed('del --prefix shop/report/');
+  assert.match(await printed(`snapshot recover ${file} shop/`), /^Recovered 0 keys.*\n.* of jobs/);
+  await save();
+  assert.match(
+    await printed(`snapshot recover ${file} shop/ --list-deletions`),
+    /^revision \d+ deleted 1 key, starting with "shop\/price"\n$/,
+  );
 });
 
 test('timeouts may be longer than the 24.8 days of a timer', async (t) => {
@@ -512,6 +538,9 @@ test('job list and job status', async () => {
     await output('job list'),
     new RegExp(`billing/invoices ... ${tick} ... +- ... +- ... 2100-`),
   );
+  const narrow = await printed('job list', { environment: { ...environment, COLUMNS: '80' } });
+  assert.doesNotMatch(narrow, /.{81}/);
+  assert.match(narrow, new RegExp(`^billing/invoices\\n +last success: ${tick}\\n[^]* 2100-`));
   assert.match(
     await output('job status billing/invoices'),
     new RegExp(
@@ -523,4 +552,13 @@ test('job list and job status', async () => {
     'job list other/ -w json': '[]\n',
   });
   await assertFails({ 'job status invoices': [1, /there is no job invoices; `raftkv job list`/] });
+});
+
+test('a table aligns wide characters', async () => {
+  await using coordinator = node.coordinator({ namespace: 'wide/' });
+  const next = new Date('2100-01-01T00:00:00Z');
+  const schedule = (after: Date) => (after < next ? next : null);
+  for (const name of ['請求書', 'abcdef']) await coordinator.job(name, schedule, () => 0).runNow();
+  const table = Buffer.from(await printed('job list wide/'), 'latin1').toString();
+  assert.match(table, /^│ wide\/abcdef │.*\n│ wide\/請求書 │/m);
 });

@@ -135,7 +135,7 @@ interface Row extends Issued {
 }
 
 /** Prints the rows as a table, followed by `more`. With -w json, prints only the rows, as JSON. */
-function printList(globals: Globals, rows: readonly Row[], more: Output = []): Promise<void> {
+async function printList(globals: Globals, rows: readonly Row[], more: Output = []): Promise<void> {
   const list = rows.map((row) => ({
     name: row.name,
     kind: row.kind ?? (isMember(row) ? 'member' : 'client'),
@@ -147,7 +147,7 @@ function printList(globals: Globals, rows: readonly Row[], more: Output = []): P
     const remark = Date.parse(expiresAt) <= Date.now() ? ' (expired)' : '';
     return [name, kind, formatDay(expiresAt) + remark, path, hosts.join()];
   });
-  const table = alignedLines([['NAME', 'KIND', 'EXPIRES', 'PATH', 'HOSTS'], ...cells]);
+  const table = await alignedLines([['NAME', 'KIND', 'EXPIRES', 'PATH', 'HOSTS'], ...cells]);
   return writeResult(globals, list, [...table, ...more]);
 }
 

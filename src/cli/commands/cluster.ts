@@ -235,7 +235,7 @@ async function printEach<Request, Response extends object>(
     endpoint,
     ...Object.values(columns).map((cell) => String(cell(answer))),
   ]);
-  const table = formatRows(globals, ['ENDPOINT', ...Object.keys(columns)], rows);
+  const table = await formatRows(globals, ['ENDPOINT', ...Object.keys(columns)], rows);
   await writeResult(
     globals,
     list.length > 0 ? list : null,
@@ -331,7 +331,11 @@ const endpointCommands: readonly Command[] = [
       } else {
         const head = ['ENDPOINT', 'HEALTH', 'TOOK', 'ERROR'];
         const rows = list.map((one) => [one.endpoint, `${one.health}`, one.took, one.error ?? '']);
-        await writeResult(globals, list, formatRows({ ...globals, format: 'table' }, head, rows));
+        await writeResult(
+          globals,
+          list,
+          await formatRows({ ...globals, format: 'table' }, head, rows),
+        );
       }
       if (list.some(({ health }) => !health)) throw commandError('unhealthy cluster');
     },

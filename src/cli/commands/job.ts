@@ -4,10 +4,11 @@ import type { JobStatus, TickStatus } from '../../coordination/index.js';
 import { defineCommand, type Globals } from '../command.js';
 import { withClient } from '../connect.js';
 import { commandError } from '../failure.js';
-import { formatRows, type Output, writeResult } from '../output.js';
+import { formatRows, type Output, terminalColumns, writeResult } from '../output.js';
 import { printable } from './lock.js';
 
 const NONE = '-';
+const COLUMNS = ['NAME', 'LAST SUCCESS', 'LAST FAILURE', 'RUNNING ON', 'NEXT TICK'];
 
 /** Loaded on demand, because most commands do not need the coordinator. */
 const loadJobs = () => import('../../coordination/recipes/job-status.js');
@@ -29,8 +30,11 @@ const list = defineCommand({
       printable(job.running.map(({ host }) => host).join(' ')) || NONE,
       describeNext(job),
     ]);
-    const header = ['NAME', 'LAST SUCCESS', 'LAST FAILURE', 'RUNNING ON', 'NEXT TICK'];
-    await writeJobs(globals, jobs, formatRows({ ...globals, format: 'table' }, header, rows));
+    await writeJobs(
+      globals,
+      jobs,
+      globals.format === 'json' ? [] : await formatList(globals, rows),
+    );
   },
 });
 
@@ -77,6 +81,18 @@ async function readJobs(client: ClusterClient, prefix: string) {
     }
   }
   return jobs;
+}
+
+/** Formats a table. If the terminal is too narrow for it, each job gets a paragraph instead. */
+async function formatList(globals: Globals, rows: readonly (readonly string[])[]): Promise<Output> {
+  const table = await formatRows({ ...globals, format: 'table' }, COLUMNS, rows);
+  const width = String(table[0]).trimEnd().length;
+  if (globals.format === 'table' || width <= (terminalColumns() ?? Infinity)) return table;
+  const labels = COLUMNS.slice(1).map((title) => title.toLowerCase());
+  return rows.flatMap(([name, ...cells]) => [
+    `${name}\n`,
+    ...labels.map((label, column) => `  ${label}: ${cells[column]}\n`),
+  ]);
 }
 
 function writeJobs(globals: Globals, jobs: object, text: Output) {

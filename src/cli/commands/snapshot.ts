@@ -52,7 +52,7 @@ const list = defineCommand({
       isNewest ? `${timeline} (newest)`.trim() : timeline,
     ]);
     const head = ['NAME', 'TIME', 'REVISION', 'SIZE', 'TIMELINE'];
-    await writeResult(globals, { backups: found }, formatRows(globals, head, rows));
+    await writeResult(globals, { backups: found }, await formatRows(globals, head, rows));
   },
 });
 
@@ -78,7 +78,11 @@ const status = defineCommand({
       size: (await stat(path)).size,
     }));
     const row = [hash.toString(16), String(revision), String(totalKey), humanBytes(size)];
-    const table = formatRows(globals, ['HASH', 'REVISION', 'TOTAL KEYS', 'TOTAL SIZE'], [row]);
+    const table = await formatRows(
+      globals,
+      ['HASH', 'REVISION', 'TOTAL KEYS', 'TOTAL SIZE'],
+      [row],
+    );
     await writeResult(globals, { hash, revision, totalKey, totalSize: size }, table);
   },
 });

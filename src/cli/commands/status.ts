@@ -77,7 +77,7 @@ const COLUMNS: Readonly<Record<string, (row: Row) => string>> = {
 const OPTIONAL_COLUMNS = ['ZONE', 'LAG', 'VERSION', 'ENDPOINT', 'DB SIZE', 'TERM', 'INDEX', 'ID'];
 
 /** Formats the table with the columns that fit the terminal. */
-function tableLines(rows: readonly Row[]): string[] {
+async function tableLines(rows: readonly Row[]): Promise<string[]> {
   const linesWith = (titles: readonly string[]) => {
     const columns = Object.entries(COLUMNS).filter(([title]) => titles.includes(title));
     const cells = rows.map((row) => columns.map(([, cell]) => cell(row)));
@@ -89,7 +89,7 @@ function tableLines(rows: readonly Row[]): string[] {
   const titles = hasNamesakes ? ['MEMBER', 'ID', 'ROLE'] : ['MEMBER', 'ROLE'];
   for (const title of OPTIONAL_COLUMNS) {
     if (title === 'ZONE' && rows.every(({ zone }) => zone === '')) continue;
-    if (linesWith([...titles, title]).every(fits)) titles.push(title);
+    if ((await linesWith([...titles, title])).every(fits)) titles.push(title);
   }
   return linesWith(titles);
 }
@@ -115,7 +115,10 @@ export const status = defineCommand({
     await writeResult(
       globals,
       { serves, members: rows, state, tolerance, wantedVoters, zones, findings },
-      [...tableLines(rows), ...[...findings.map(findingText), ...errors].flatMap(wrappedLines)],
+      [
+        ...(await tableLines(rows)),
+        ...[...findings.map(findingText), ...errors].flatMap(wrappedLines),
+      ],
     );
     return EXIT_CODES[summary.severity] ?? ExitCode.unhealthy;
   },
