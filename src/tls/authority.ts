@@ -4,16 +4,10 @@ import { chmod, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { makeDirectory, renameFile, replaceFile, syncFile } from '../lib/files.js';
 import { shortHost } from '../net/peer-address.js';
+import { CLOCK_TOLERANCE_MS } from './auto-tls.js';
 import { parseCertificates, parseKey, TlsFileError } from './certificate-files.js';
 import { filesIn } from './certificate-folder.js';
-import {
-  type CertificateRequest,
-  CLOCK_TOLERANCE_MS,
-  type Issuer,
-  makeCertificate,
-  signCertificate,
-} from './make-certificate.js';
-import { pkcs12 } from './pkcs12.js';
+import type { CertificateRequest, Issuer } from './make-certificate.js';
 
 const DAY_MS = 86_400_000;
 export const AUTHORITY_DAYS = 3650;
@@ -65,6 +59,7 @@ export class Authority {
   /** Creates an authority. Fails if `directory` already has an authority's key or certificate. */
   static async create(directory: string): Promise<void> {
     const now = Date.now();
+    const { makeCertificate } = await import('./make-certificate.js');
     const { cert, keyPem } = makeCertificate({
       // The name is random, because two authorities that are trusted together must have different
       // names.
@@ -116,6 +111,7 @@ export class Authority {
    * replaces an existing one.
    */
   async issue(owner: CertificateOwner, days: number): Promise<void> {
+    const { makeCertificate } = await import('./make-certificate.js');
     const { cert, keyPem } = makeCertificate(this.#requestFor(owner, days));
     const draft = await mkdtemp(join(this.directory, '.new-'));
     try {
@@ -148,6 +144,7 @@ export class Authority {
           `delete ${dirname(path)}, and create the certificate again`,
       );
     }
+    const { signCertificate } = await import('./make-certificate.js');
     const cert = signCertificate(this.#requestFor(owner, days), old.publicKey);
     await replaceFile(path, async (file) => {
       await file.writeFile(cert);
@@ -203,7 +200,9 @@ export async function exportIssued({ name, folder }: Issued, path: string): Prom
   const certificate = await readCertificate(files.cert);
   const key = await readKey(files, certificate);
   const password = randomBytes(16).toString('hex');
-  await replaceFile(path, (file) => file.writeFile(pkcs12(name, certificate, key, password)));
+  const { pkcs12 } = await import('./pkcs12.js');
+  const content = await pkcs12(name, certificate, key, password);
+  await replaceFile(path, (file) => file.writeFile(content));
   return password;
 }
 

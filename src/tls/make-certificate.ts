@@ -1,3 +1,4 @@
+/* Load this file with `import()`, because pkijs takes several MB of memory. */
 import {
   createHash,
   createPublicKey,
@@ -5,27 +6,16 @@ import {
   type KeyObject,
   randomBytes,
   sign,
-  X509Certificate,
 } from 'node:crypto';
-import { mkdir, readFile } from 'node:fs/promises';
 import { isIP } from 'node:net';
-import { join } from 'node:path';
-import { asError } from '../lib/errors.js';
-import { replaceFile } from '../lib/files.js';
+import * as asn1 from 'asn1js';
+import * as pki from 'pkijs';
 import { shortHost } from '../net/peer-address.js';
-import { TlsFileError } from './certificate-files.js';
-import { der, derInteger, derOid, derTime, Tag } from './der.js';
 
 const OID = {
   ecdsaWithSha256: '1.2.840.10045.4.3.2',
   commonName: '2.5.4.3',
   organization: '2.5.4.10',
-  subjectKeyId: '2.5.29.14',
-  keyUsage: '2.5.29.15',
-  alternativeNames: '2.5.29.17',
-  basicConstraints: '2.5.29.19',
-  authorityKeyId: '2.5.29.35',
-  extendedKeyUsage: '2.5.29.37',
   serverAuth: '1.3.6.1.5.5.7.3.1',
   clientAuth: '1.3.6.1.5.5.7.3.2',
 } as const;
@@ -36,7 +26,7 @@ export interface Issuer {
   readonly key: KeyObject;
 }
 
-export interface DistinguishedName {
+interface DistinguishedName {
   readonly commonName?: string;
   readonly organization?: string;
 }
@@ -85,44 +75,58 @@ export function signCertificate(
   publicKey: KeyObject,
 ): string {
   const { issuer } = request;
-  const extensions = sequence(
-    ...usageExtensions(request),
-    // Strict clients, such as those in Python 3.13, reject a certificate without the key ids.
-    extension(OID.subjectKeyId, false, der(Tag.OCTET_STRING, keyId(publicKey))),
-    extension(OID.authorityKeyId, false, sequence(der(0x80, keyId(createPublicKey(issuer.key))))),
-  );
-  const toBeSigned = sequence(
-    der(0xa0, derInteger(Buffer.of(2))), // version 3
-    derInteger(randomBytes(16)), // serial number
-    ALGORITHM,
-    nameDer(issuer.name),
-    sequence(derTime(request.from), derTime(request.until)),
-    nameDer(request.name),
-    publicKey.export({ type: 'spki', format: 'der' }),
-    der(0xa3, extensions),
-  );
-  return pem('CERTIFICATE', signed(toBeSigned, issuer.key));
+  const issuerKeyId = new pki.AuthorityKeyIdentifier({
+    keyIdentifier: keyId(createPublicKey(issuer.key)),
+  });
+  const certificate = new pki.Certificate({
+    version: 2, // X.509 version 3
+    serialNumber: asn1.Integer.fromBigInt(BigInt(`0x${randomBytes(16).toString('hex')}`)),
+    notBefore: toTime(request.from),
+    notAfter: toTime(request.until),
+    subject: toName(request.name),
+    subjectPublicKeyInfo: pki.PublicKeyInfo.fromBER(spki(publicKey)),
+    extensions: [
+      ...usageExtensions(request),
+      // Strict clients, such as those in Python 3.13, reject a certificate without the key ids.
+      extension(pki.id_SubjectKeyIdentifier, false, keyId(publicKey)),
+      extension(pki.id_AuthorityKeyIdentifier, false, issuerKeyId.toSchema()),
+    ],
+  });
+  return pem('CERTIFICATE', signed(certificate, issuer));
 }
 
-/** Adds the signature to the content of a certificate or revocation list. */
-export function signed(toBeSigned: Buffer, key: KeyObject): Buffer {
-  const signature = sign('sha256', toBeSigned, key);
-  return sequence(toBeSigned, ALGORITHM, der(Tag.BIT_STRING, Buffer.alloc(1), signature));
+/** Signs a certificate or a revocation list, and returns it as DER. */
+export function signed(
+  content: pki.Certificate | pki.CertificateRevocationList,
+  { name, key }: Issuer,
+): Buffer {
+  content.issuer = toName(name);
+  content.signature = new pki.AlgorithmIdentifier({ algorithmId: OID.ecdsaWithSha256 });
+  content.signatureAlgorithm = content.signature;
+  const encode = () => content.toSchema(true) as asn1.Sequence;
+  const toBeSigned = Buffer.from(encode().valueBlock.value[0]!.toBER());
+  content.signatureValue = new asn1.BitString({ valueHex: sign('sha256', toBeSigned, key) });
+  return Buffer.from(encode().toBER());
 }
 
-export function sequence(...parts: readonly Buffer[]): Buffer {
-  return der(Tag.SEQUENCE, ...parts);
+/** RFC 5280 requires whole seconds, as UTCTime through 2049 and as GeneralizedTime afterwards. */
+export function toTime(ms: number): pki.Time {
+  const value = new Date(ms - (ms % 1000));
+  const type = value.getUTCFullYear() < 2050 ? pki.TimeType.UTCTime : pki.TimeType.GeneralizedTime;
+  return new pki.Time({ type, value });
 }
 
-/** The signature algorithm that the function `signed` uses. */
-export const ALGORITHM = sequence(derOid(OID.ecdsaWithSha256));
-
-export function nameDer({ organization, commonName }: DistinguishedName): Buffer {
-  const part = (oid: string, text?: string) =>
-    text === undefined
-      ? ABSENT
-      : der(Tag.SET, sequence(derOid(oid), der(Tag.UTF8_STRING, Buffer.from(text))));
-  return sequence(part(OID.organization, organization), part(OID.commonName, commonName));
+/** Gives each attribute its own set, as is usual. By default, pkijs puts them all into one. */
+function toName({ organization, commonName }: DistinguishedName): pki.RelativeDistinguishedNames {
+  const part = (type: string, text?: string) => {
+    if (text === undefined) return [];
+    const value = new asn1.Utf8String({ value: text });
+    return [new asn1.Set({ value: [new pki.AttributeTypeAndValue({ type, value }).toSchema()] })];
+  };
+  const value = [...part(OID.organization, organization), ...part(OID.commonName, commonName)];
+  return new pki.RelativeDistinguishedNames({
+    valueBeforeDecode: new asn1.Sequence({ value }).toBER(),
+  });
 }
 
 export function pem(label: string, bytes: Buffer): string {
@@ -130,49 +134,53 @@ export function pem(label: string, bytes: Buffer): string {
   return [`-----BEGIN ${label}-----`, ...lines, `-----END ${label}-----`, ''].join('\n');
 }
 
-const TRUE = der(Tag.BOOLEAN, Buffer.of(0xff));
-/** Stands for an optional field that is left out. */
-const ABSENT = Buffer.alloc(0);
-
-function extension(oid: string, isCritical: boolean, content: Buffer): Buffer {
-  return sequence(derOid(oid), isCritical ? TRUE : ABSENT, der(Tag.OCTET_STRING, content));
+function extension(extnID: string, critical: boolean, content: asn1.BaseBlock): pki.Extension {
+  return new pki.Extension({ extnID, critical, extnValue: content.toBER() });
 }
 
-function keyId(key: KeyObject): Buffer {
-  const spki = key.export({ type: 'spki', format: 'der' });
-  return createHash('sha256').update(spki).digest().subarray(0, 20);
+const spki = (key: KeyObject) => key.export({ type: 'spki', format: 'der' });
+
+function keyId(key: KeyObject): asn1.OctetString {
+  const hash = createHash('sha256').update(spki(key)).digest();
+  return new asn1.OctetString({ valueHex: hash.subarray(0, 20) });
 }
+
+/** The bits keyCertSign and cRLSign. */
+const AUTHORITY_KEY_USAGE = { valueHex: Uint8Array.of(0x06), unusedBits: 1 };
+/** The bit digitalSignature. */
+const LEAF_KEY_USAGE = { valueHex: Uint8Array.of(0x80), unusedBits: 7 };
 
 function usageExtensions({
   isAuthority = false,
   pathLength,
   hosts,
   usages = ['server', 'client'],
-}: CertificateRequest): Buffer[] {
-  if (isAuthority) {
-    const limit = pathLength === undefined ? ABSENT : derInteger(Buffer.of(pathLength));
-    return [
-      extension(OID.basicConstraints, true, sequence(TRUE, limit)),
-      // The bit string sets the key usages keyCertSign and cRLSign.
-      extension(OID.keyUsage, true, der(Tag.BIT_STRING, Buffer.of(1, 0x06))),
-    ];
-  }
-  const purposes = usages.map((usage) => derOid(OID[`${usage}Auth`]));
-  return [
-    extension(OID.basicConstraints, true, sequence()),
-    // The bit string sets the key usage digitalSignature.
-    extension(OID.keyUsage, true, der(Tag.BIT_STRING, Buffer.of(7, 0x80))),
-    extension(OID.extendedKeyUsage, false, sequence(...purposes)),
-    hosts.length === 0
-      ? ABSENT
-      : extension(OID.alternativeNames, false, sequence(...hosts.map(hostDer))),
+}: CertificateRequest): pki.Extension[] {
+  const constraints = new pki.BasicConstraints({ cA: isAuthority });
+  if (isAuthority && pathLength !== undefined) constraints.pathLenConstraint = pathLength;
+  const keyUsage = new asn1.BitString(isAuthority ? AUTHORITY_KEY_USAGE : LEAF_KEY_USAGE);
+  const extensions = [
+    extension(pki.id_BasicConstraints, true, constraints.toSchema()),
+    extension(pki.id_KeyUsage, true, keyUsage),
   ];
+  if (isAuthority) return extensions;
+  const purposes = new pki.ExtKeyUsage({ keyPurposes: usages.map((usage) => OID[`${usage}Auth`]) });
+  extensions.push(extension(pki.id_ExtKeyUsage, false, purposes.toSchema()));
+  if (hosts.length > 0) {
+    const names = new pki.AltName({ altNames: hosts.map(toGeneralName) });
+    extensions.push(extension(pki.id_SubjectAltName, false, names.toSchema()));
+  }
+  return extensions;
 }
 
-function hostDer(host: string): Buffer {
+const DNS_NAME = 2;
+const IP_ADDRESS = 7;
+
+function toGeneralName(host: string): pki.GeneralName {
   const version = isIP(host);
-  if (version === 0) return der(0x82, Buffer.from(host));
-  return der(0x87, version === 4 ? Buffer.from(host.split('.').map(Number)) : addressBytes(host));
+  if (version === 0) return new pki.GeneralName({ type: DNS_NAME, value: host });
+  const valueHex = version === 4 ? Buffer.from(host.split('.').map(Number)) : addressBytes(host);
+  return new pki.GeneralName({ type: IP_ADDRESS, value: new asn1.OctetString({ valueHex }) });
 }
 
 /** The sixteen bytes of an IPv6 address. */
@@ -183,48 +191,4 @@ function addressBytes(address: string): Buffer {
   const zeros = Array<string>(8 - before.length - after.length).fill('');
   const groups = [...before, ...zeros, ...after];
   return Buffer.from(groups.map((group) => group.padStart(4, '0')).join(''), 'hex');
-}
-
-/**
- * A certificate's validity begins this far in the past, because the clocks of other machines may be
- * behind.
- */
-export const CLOCK_TOLERANCE_MS = 5 * 60_000;
-
-/**
- * Creates a self-signed certificate, unless `directory` already contains one that has not expired.
- * With such a certificate, connections are encrypted, but the identity of the server is not
- * verified. Rejects with TlsFileError if the certificate cannot be created.
- *
- * @param directory `fixtures/client` or `fixtures/peer` in the data directory, as in etcd
- * @returns the paths of the certificate file and the key file
- */
-export async function autoTls(directory: string, hosts: readonly string[], validityYears: number) {
-  const files = { cert: join(directory, 'cert.pem'), key: join(directory, 'key.pem') };
-  if (await isStillValid(files.cert, files.key)) return files;
-  try {
-    const until = new Date();
-    const made = makeCertificate({
-      name: { organization: 'raftkv' },
-      hosts,
-      from: Date.now() - CLOCK_TOLERANCE_MS,
-      until: until.setUTCFullYear(until.getUTCFullYear() + validityYears),
-    });
-    await mkdir(directory, { recursive: true, mode: 0o700 });
-    await replaceFile(files.key, (file) => file.writeFile(made.keyPem));
-    await replaceFile(files.cert, (file) => file.writeFile(made.cert));
-    return files;
-  } catch (cause) {
-    const { message } = asError(cause);
-    throw new TlsFileError(`${directory}: cannot make a certificate: ${message}`, { cause });
-  }
-}
-
-async function isStillValid(cert: string, key: string): Promise<boolean> {
-  try {
-    await readFile(key);
-    return Date.parse(new X509Certificate(await readFile(cert)).validTo) > Date.now();
-  } catch {
-    return false;
-  }
 }

@@ -2,6 +2,7 @@ import { X509Certificate } from 'node:crypto';
 import { join } from 'node:path';
 import type { PeerCertificate, TLSSocket } from 'node:tls';
 import type { Logger } from '../lib/logger.js';
+import { autoTls } from './auto-tls.js';
 import {
   type CertificateInUse,
   DEFAULT_RULES,
@@ -13,7 +14,6 @@ import {
   type TlsRules,
   type TlsSource,
 } from './certificate-files.js';
-import { autoTls } from './make-certificate.js';
 import {
   type AllowedNames,
   ANY_NAME,

@@ -12,7 +12,6 @@ import { promisify } from 'node:util';
 import { DisconnectedError } from '../net/handshake.js';
 import { secureConnection } from './client-handshake.js';
 import { HandshakeQueue, whyHandshakeFailed } from './listeners.js';
-import { signCertificate } from './make-certificate.js';
 import { ANY_NAME, readPeerCertificate } from './peer-certificate.js';
 
 /* Members of all releases must derive the same key, so SALT and ITERATIONS must never change. */
@@ -46,6 +45,7 @@ export async function deriveKey(secret: string) {
     y: point.toString('base64url', 1 + KEY_BYTES),
   };
   const key = createPrivateKey({ key: jwk, format: 'jwk' });
+  const { signCertificate } = await import('./make-certificate.js');
   const cert = signCertificate(
     { name: NAME, issuer: { name: NAME, key }, hosts: [], from: 0, until: Date.UTC(9999, 0) },
     createPublicKey(key),

@@ -2,16 +2,15 @@ import { X509Certificate } from 'node:crypto';
 import { mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { derInteger, derTime } from '../../src/tls/der.js';
+import { Integer } from 'asn1js';
+import { CertificateRevocationList, RevokedCertificate } from 'pkijs';
 import {
-  ALGORITHM,
   type CertificateRequest,
   type MadeCertificate,
   makeCertificate,
-  nameDer,
   pem,
-  sequence,
   signed,
+  toTime,
 } from '../../src/tls/make-certificate.js';
 
 const DAY_MS = 86_400_000;
@@ -73,21 +72,18 @@ export class Authority {
   /** Creates a revocation list with these serial numbers. */
   revoke(file: string, serials: readonly string[], form: 'pem' | 'der' = 'pem'): string {
     const now = Date.now();
-    const entries = serials.map((serial) =>
-      sequence(derInteger(Buffer.from(serial, 'hex')), derTime(now)),
-    );
-    const parts = [
-      derInteger(Buffer.from([1])),
-      ALGORITHM,
-      nameDer(this.#made.name),
-      derTime(now),
-      derTime(now + DAY_MS),
-    ];
-    // Without an entry there is no list of them (RFC 5280, 5.1.2.6).
-    const list = signed(
-      sequence(...parts, ...(entries.length > 0 ? [sequence(...entries)] : [])),
-      this.#made.key,
-    );
+    const revokedCertificates = serials.map((serial) => {
+      const userCertificate = Integer.fromBigInt(BigInt(`0x${serial}`));
+      return new RevokedCertificate({ userCertificate, revocationDate: toTime(now) });
+    });
+    const content = new CertificateRevocationList({
+      version: 1,
+      thisUpdate: toTime(now),
+      nextUpdate: toTime(now + DAY_MS),
+      // Without an entry there is no list of them (RFC 5280, 5.1.2.6).
+      ...(serials.length > 0 && { revokedCertificates }),
+    });
+    const list = signed(content, this.#made);
     return this.write(file, form === 'pem' ? pem('X509 CRL', list) : list);
   }
 
