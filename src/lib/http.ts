@@ -1,8 +1,6 @@
-import { once } from 'node:events';
 import { Agent as PlainAgent, type IncomingMessage, request as plainRequest } from 'node:http';
 import { Agent as SecureAgent, request as secureRequest, type RequestOptions } from 'node:https';
-import { isIP } from 'node:net';
-import { type Duplex, Readable } from 'node:stream';
+import { Readable } from 'node:stream';
 import type { SecureContext } from 'node:tls';
 import { lookupUntil } from './names.js';
 
@@ -43,9 +41,16 @@ export interface HttpRequest {
 export async function sendRequest(url: URL, request: HttpRequest): Promise<IncomingMessage> {
   const { body, proxy, ...options } = request;
   try {
-    const sent = proxy ? await beginThrough(proxy, url, options) : begin(url, options);
+    const agent = proxy && (await proxyAgent(proxy, url, options.signal));
+    const sent = begin(url, { ...options, ...(agent && { agent }) });
     return await new Promise((resolve, reject) => {
       sent.on('response', resolve).on('error', reject);
+      // The agent would present the proxy's refusal of a tunnel as the response of the server.
+      sent.on('proxyConnect', ({ statusCode = 200 }: { readonly statusCode?: number }) => {
+        if (statusCode === 200) return;
+        reject(new Error(`the proxy refused the connection with status ${statusCode}`));
+        sent.on('response', (response) => response.destroy());
+      });
       if (body === undefined || Buffer.isBuffer(body)) sent.end(body);
       else Readable.from(body, { objectMode: false }).pipe(sent);
     });
@@ -54,7 +59,7 @@ export async function sendRequest(url: URL, request: HttpRequest): Promise<Incom
   }
 }
 
-function begin(url: URL, options: RequestOptions & { readonly socket?: Duplex }) {
+function begin(url: URL, options: RequestOptions) {
   const { request, agent } = url.protocol === 'https:' ? SECURE : PLAIN;
   const sent = request(url, { agent, ...options, lookup: lookupUntil(options.signal) });
   // If a request is aborted at the end of its response, Node.js emits an error on the socket after
@@ -66,26 +71,16 @@ function begin(url: URL, options: RequestOptions & { readonly socket?: Duplex })
 function ignore(): void {}
 
 /**
- * Begins a request through a proxy. For an http URL, the proxy forwards the request. For an https
+ * Creates the agent for one request. For an http URL, the proxy forwards the request. For an https
  * URL, the proxy opens a tunnel for the TLS connection (RFC 9110, 9.3.6).
  */
-async function beginThrough(proxy: URL, url: URL, options: Omit<HttpRequest, 'body' | 'proxy'>) {
-  const login = Buffer.from(decodeURIComponent(`${proxy.username}:${proxy.password}`));
-  const own = proxy.username ? { 'proxy-authorization': `Basic ${login.toString('base64')}` } : {};
-  // Set `servername`, because Node.js would otherwise check the proxy's certificate against the
-  // `host` header.
-  const toProxy = (more: RequestOptions) => {
-    const servername = isIP(proxy.hostname) ? '' : proxy.hostname;
-    return begin(new URL(proxy.origin), { signal: options.signal, servername, ...more });
-  };
+async function proxyAgent(proxy: URL, url: URL, signal: AbortSignal): Promise<PlainAgent> {
+  // The options of the request do not apply to the connection to the proxy.
+  const options = { signal, lookup: lookupUntil(signal) };
   if (url.protocol === 'http:') {
-    const headers = { ...options.headers, ...own, host: url.host };
-    return toProxy({ method: options.method, path: url.href, headers });
+    const { HttpProxyAgent } = await import('http-proxy-agent');
+    return new HttpProxyAgent(proxy, options);
   }
-  const path = `${url.hostname}:${url.port || 443}`;
-  const tunnel = toProxy({ method: 'CONNECT', path, headers: { ...own, host: path } }).end();
-  const [{ statusCode }, socket] = (await once(tunnel, 'connect')) as [IncomingMessage, Duplex];
-  if (statusCode === 200) return begin(url, { ...options, socket, agent: false });
-  socket.destroy();
-  throw new Error(`the proxy refused the connection with status ${statusCode}`);
+  const { HttpsProxyAgent } = await import('https-proxy-agent');
+  return new HttpsProxyAgent(proxy, options);
 }

@@ -5,9 +5,11 @@ import { writeFileSync } from 'node:fs';
 import http, { type IncomingMessage } from 'node:http';
 import type { Socket } from 'node:net';
 import { join } from 'node:path';
+import { buffer } from 'node:stream/consumers';
 import { test, type TestContext } from 'node:test';
 import { openBackupStore } from '../../src/backup/stores/location.js';
 import { proxyFor } from '../../src/backup/stores/proxy.js';
+import { sendRequest } from '../../src/lib/http.js';
 import { temporaryDirectory } from '../storage/fixtures.js';
 import { fakeBucket, KEYS, serve, setVariables } from './fake-s3.js';
 
@@ -162,6 +164,36 @@ test('a proxy gets only TLS for an https URL, and no error shows its password', 
     listing,
     /^(?!.*hidden).* through http.*refused the connection with status 407/,
   );
+});
+
+test('a proxy receives the whole body of a request', async (t) => {
+  const [url] = await serve(t, (_request, response, body) => response.end(body));
+  const part = Buffer.alloc(20_000, '\r\n');
+  const whole = Buffer.concat([part, part]);
+  const request = { method: 'PUT', proxy: new URL(url), signal: t.signal };
+  for (const body of [whole, [part, part]]) {
+    for (const headers of [{}, { 'content-length': String(whole.length) }]) {
+      const echo = await sendRequest(new URL('http://s.invalid'), { ...request, headers, body });
+      assert.deepEqual(await buffer(echo), whole);
+    }
+  }
+});
+
+test('an upload ends if the proxy refuses the tunnel, or is aborted while it is silent', async (t) => {
+  const [url, proxy] = await serve(t, () => assert.fail());
+  for (const answer of ['407 No', '403 No\r\nContent-Length: 0', '302 Found', null]) {
+    const stop = new AbortController();
+    const request = { method: 'PUT', body: [Buffer.alloc(9)], proxy: new URL(url) };
+    const sent = sendRequest(new URL('https://s.invalid'), { ...request, signal: stop.signal });
+    const [, tunnel] = (await once(proxy, 'connect')) as [IncomingMessage, Socket];
+    const closed = once(tunnel.resume(), 'end');
+    if (answer === null) stop.abort();
+    else tunnel.write(`HTTP/1.1 ${answer}\r\n\r\n`);
+    const reason = answer === null ? /aborted/ : /the proxy refused/;
+    await assert.rejects(sent, ({ cause }: Error) => reason.test(String(cause)));
+    await closed;
+    tunnel.destroy();
+  }
 });
 
 test('the variables of AWS select the address, and errors do not show them', async (t) => {
