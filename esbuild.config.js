@@ -69,16 +69,20 @@ await bundle({
   outfile: join(FOLDER, 'main.cjs'),
   plugins: [serverIsSeparate],
 });
+const PLUG_AND_PLAY = '../../bin/plug-and-play.cjs';
 // One file for `raftkv server` and for the thread of an embedded member.
 await bundle({
   ...PROGRAM,
   stdin: {
     contents: `
       const { isMainThread } = require('node:worker_threads');
+      const runThread = () => require('./embed/thread/main.ts');
       if (isMainThread) module.exports = require('./cli/server.ts');
-      else require('./embed/thread/main.ts');`,
+      else if (process.versions.pnp) require('${PLUG_AND_PLAY}')().then(runThread);
+      else runThread();`,
     resolveDir: 'src',
   },
+  external: [PLUG_AND_PLAY],
   outfile: join(FOLDER, 'server.cjs'),
 });
 await bundle({ entryPoints: ['src/cli/healthcheck.ts'], format: 'esm', outdir: FOLDER });

@@ -135,7 +135,8 @@ export default tseslint.config(
     languageOptions: { globals: { AbortSignal: false, fetch: false, performance: false } },
   },
   {
-    files: ['bin/*.js'],
+    files: ['bin/*.cjs'],
+    extends: [tseslint.configs.disableTypeChecked],
     languageOptions: { sourceType: 'commonjs' },
     rules: { '@typescript-eslint/no-require-imports': 'off' },
   },

@@ -2,7 +2,9 @@
 import { startNode } from 'raftkv';
 import { testCluster } from 'raftkv/testing';
 
-const node = await startNode({ name: 'runtime', dataDir: 'data/runtime' });
+// Making a certificate loads a package that is an ES module.
+const tls = { listenClientUrls: ['https://127.0.0.1:0'], server: { 'auto-tls': true } };
+const node = await startNode({ name: 'runtime', dataDir: 'data/runtime', ...tls });
 await node.ready();
 const embedded = await use(node.coordinator());
 await node.close();
