@@ -22,7 +22,7 @@ const source = readFileSync(new URL('../src/lib/version.ts', import.meta.url), '
 const RELEASE = /ETCD_VERSION = '([^']+)'/.exec(source)[1];
 const cache = join(process.env.XDG_CACHE_HOME || join(homedir(), '.cache'), `etcd-v${RELEASE}`);
 
-/** The release of a program `etcd`, such as `3.7.1`. Empty if it cannot be started. */
+/** The release of a program `etcd`, such as `3.7.5`. Empty if it cannot be started. */
 function releaseOf(program) {
   return (
     /^etcd Version: (\S+)/.exec(
@@ -33,17 +33,17 @@ function releaseOf(program) {
 
 /**
  * Puts the programs of etcd first in the PATH, so that everything that starts `etcd` or `etcdctl`
- * gets this release: those in the folder ETCD_PROGRAMS, else those that are in the PATH already,
- * else those that `node test/etcd.js` has built.
+ * gets this release: those in the folder ETCD_PROGRAMS, else those that `node test/etcd.js` has
+ * built, else those that are in the PATH already, which may be of another patch release.
  *
  * @returns whether there are any. If not, the PATH may still contain an earlier release
  */
 export function findEtcd() {
   const given = process.env.ETCD_PROGRAMS;
   if (given) return useEtcd(given);
+  if (existsSync(join(cache, 'bin'))) return useEtcd(join(cache, 'bin'));
   const minor = RELEASE.replace(/\d+$/, '');
-  if (releaseOf('etcd').startsWith(minor)) return true;
-  return existsSync(join(cache, 'bin')) && useEtcd(join(cache, 'bin'));
+  return releaseOf('etcd').startsWith(minor);
 }
 
 function useEtcd(folder) {

@@ -31,7 +31,7 @@ export function withoutPatch(version: string): string {
  * tested. Clients use this number to decide which features to enable. So it must look like an etcd
  * version, and must not imply features that raftkv lacks.
  */
-export const ETCD_VERSION = '3.7.1';
+export const ETCD_VERSION = '3.7.5';
 
 /** The value that raftkv reports for what etcd calls the cluster version and storage version. */
 export const ETCD_CLUSTER_VERSION = `${withoutPatch(ETCD_VERSION)}.0`;

@@ -28,7 +28,7 @@ const header = { ...identity, revision: '41' };
 test('Status returns the status of the member', async () => {
   assert.deepEqual(await call(client, STATUS, {}), {
     header,
-    version: '3.7.1',
+    version: '3.7.5',
     dbSize: '25000',
     leader: String(MEMBER_ID),
     raftIndex: '1000',

@@ -110,7 +110,7 @@ test('etcdctl of every installed release works', options, async () => {
       [new RegExp(`^key\n${release}\n$`), 'get', 'key'],
       [/revoked/, 'lease', 'revoke', lease],
       [/^$/, 'get', 'key'],
-      [/^(.*, 3\.7\.1, .*\n){3}$/, 'endpoint', 'status'],
+      [/^(.*, 3\.7\.5, .*\n){3}$/, 'endpoint', 'status'],
       [/^(.*, started, .*\n){3}$/, 'member', 'list'],
       [/alice/, 'user', 'add', 'alice:password'],
       [/alice/, 'user', 'delete', 'alice'],

@@ -168,8 +168,8 @@ test('accepts values in every form of Go, from flags and the environment, and wi
   assert.deepEqual((await load('--log-output=stdout')).config.logOutputs, ['stdout']);
 });
 
-/** `etcd --help` of 3.7.1: a flag in each line, with its default unless the help describes it. */
-const etcdFlags = readFileSync(new URL('etcd-3.7.1-flags.txt', import.meta.url), 'utf8')
+/** `etcd --help` of 3.7.5: a flag in each line, with its default unless the help describes it. */
+const etcdFlags = readFileSync(new URL('etcd-3.7.5-flags.txt', import.meta.url), 'utf8')
   .trimEnd()
   .split('\n')
   .map((line) => {

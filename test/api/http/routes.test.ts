@@ -101,7 +101,7 @@ test('/version returns an etcd version, and the Server header has the raftkv ver
   assert.equal(response.headers.get('content-type'), 'application/json');
   assert.equal(response.headers.get('server'), 'raftkv/1.2.3');
   assert.deepEqual(await response.json(), {
-    etcdserver: '3.7.1',
+    etcdserver: '3.7.5',
     etcdcluster: '3.7.0',
     storage: '3.7.0',
     raftkv: '1.2.3',

@@ -124,11 +124,11 @@ const reasons = (lines: readonly LogLine[]): unknown[] =>
 
 test('serves clients with a trusted certificate, whether their endpoint has a scheme or not', async () => {
   const { port, lines } = await secured();
-  assert.equal(await ask(port, asAlice), '3.7.1');
-  assert.equal(await ask(port, asAlice, 'localhost', ''), '3.7.1');
+  assert.equal(await ask(port, asAlice), '3.7.5');
+  assert.equal(await ask(port, asAlice, 'localhost', ''), '3.7.5');
   const read = (path: string) => readFileSync(path);
   const pems = { ca: read(authority.ca), cert: read(alice.cert), key: read(alice.key).toString() };
-  assert.equal(await ask(port, pems), '3.7.1');
+  assert.equal(await ask(port, pems), '3.7.5');
   assert.deepEqual(lines, []);
 });
 
@@ -160,11 +160,11 @@ test("raftkv's client does not use an expired certificate file", async () => {
 test('rejects revoked certificates from the next connection on, with revocation lists in PEM and DER', async () => {
   const crl = authority.revoke('clients.crl', []);
   const { port, lines } = await secured({ crl });
-  assert.equal(await ask(port, asAlice), '3.7.1');
+  assert.equal(await ask(port, asAlice), '3.7.5');
   authority.revoke('clients.crl', ['00ff', alice.serial]);
   assert.match(await ask(port, asAlice), CLOSED);
   authority.revoke('clients.crl', ['00ff'], 'der');
-  assert.equal(await ask(port, asAlice), '3.7.1');
+  assert.equal(await ask(port, asAlice), '3.7.5');
   authority.write('clients.crl', 'nothing of the kind');
   assert.match(await ask(port, asAlice), CLOSED);
   const [revoked, unreadable] = reasons(lines);
@@ -187,8 +187,8 @@ test('the client rejects a server with an untrusted certificate or one for anoth
     await ask(elsewhere.port, asAlice),
     /its certificate is not for 127.0.0.1, but for DNS:example.org/,
   );
-  assert.equal(await ask(elsewhere.port, { ...asAlice, serverName: 'example.org' }), '3.7.1');
-  assert.equal(await ask(port, { ...files, insecureSkipVerify: true }), '3.7.1');
+  assert.equal(await ask(elsewhere.port, { ...asAlice, serverName: 'example.org' }), '3.7.5');
+  assert.equal(await ask(port, { ...files, insecureSkipVerify: true }), '3.7.5');
 });
 
 test('rejects a client without TLS on a TLS port, and one with TLS on a plaintext port', async () => {
@@ -245,7 +245,7 @@ test('serves HTTP/1.1 to HTTPS clients, even if they offer HTTP/2 too', async ()
     assert.ok(socket instanceof Object);
     socket.end('GET /version HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\r\n');
     const heard = (await socket.toArray()) as Buffer[];
-    assert.match(Buffer.concat(heard).toString(), /^HTTP\/1.1 200 OK[\s\S]*"etcdserver":"3.7.1"/);
+    assert.match(Buffer.concat(heard).toString(), /^HTTP\/1.1 200 OK[\s\S]*"etcdserver":"3.7.5"/);
   }
   assert.equal(
     await handshake(port, { ALPNProtocols: ['spdy/3'] }),
@@ -261,15 +261,15 @@ test('serves HTTP/1.1 to HTTPS clients, even if they offer HTTP/2 too', async ()
 test('does not warn of a client whose protocol the port does not serve', async () => {
   const { port, lines } = await secured();
   await handshake(port, { ALPNProtocols: ['spdy/3'] });
-  assert.equal(await ask(port, asAlice), '3.7.1');
+  assert.equal(await ask(port, asAlice), '3.7.5');
   assert.deepEqual(reasons(lines), []);
 });
 
 test('serves with and without TLS on one address if both URLs are configured', async () => {
   const listenUrls = ['https://127.0.0.1:0', 'http://127.0.0.1:0'];
   const { port } = await secured({ listenUrls, requiresClientCertificate: false });
-  assert.equal(await ask(port, trusting), '3.7.1');
-  assert.equal(await ask(port, null, '127.0.0.1', 'http://'), '3.7.1');
+  assert.equal(await ask(port, trusting), '3.7.5');
+  assert.equal(await ask(port, null, '127.0.0.1', 'http://'), '3.7.5');
 });
 
 test("the handler gets the common name of the client's certificate, null without one", async () => {
@@ -319,7 +319,7 @@ test('the handler gets the address of a client that has already reset its connec
 test('accepts only client certificates for allowed hosts', async () => {
   const { port, lines } = await secured({ hostnames: ['good.example'] });
   const good = authority.issue('good', { hosts: ['good.example'] });
-  assert.equal(await ask(port, { ...trusting, certFile: good.cert, keyFile: good.key }), '3.7.1');
+  assert.equal(await ask(port, { ...trusting, certFile: good.cert, keyFile: good.key }), '3.7.5');
   assert.match(await ask(port, asAlice), CLOSED);
   assert.deepEqual(reasons(lines), ['its certificate (alice) has no allowed name']);
 });
@@ -376,7 +376,7 @@ test('the error for an unusable file names the option and the file', async () =>
 test('warns once about a certificate that expires soon', async () => {
   const pair = authority.issue('short', { until: Date.now() + 3_600_000 });
   const { port, lines } = await secured({ pair, requiresClientCertificate: false });
-  for (let i = 0; i < 2; i++) assert.equal(await ask(port, trusting), '3.7.1');
+  for (let i = 0; i < 2; i++) assert.equal(await ask(port, trusting), '3.7.5');
   assert.deepEqual(
     lines.map(({ message, fields }) => [message, fields['file']]),
     [['certificate expires soon, or has expired', pair.cert]],
