@@ -169,9 +169,8 @@ async function addChecksums({ body, headers }: SdkRequest): Promise<void> {
 }
 
 /**
- * Sends the SDK's requests to S3 and STS. It replaces the SDK's own handler, which ignores the
- * proxy variables and does not limit the size of a response. That handler also resolves host names
- * in Node's thread pool, where slow lookups would hold up LevelDB.
+ * Sends the SDK's requests to S3 and STS. It replaces the SDK's own handler, which neither
+ * limits the size of a response nor removes the credentials that an error response echoes.
  */
 async function handle(request: SdkRequest, { abortSignal }: { abortSignal?: AbortSignal } = {}) {
   const { method, headers, body, query } = request;
