@@ -1,4 +1,4 @@
-import { Fifo } from '../lib/fifo.js';
+import Denque from 'denque';
 import { CallerTree } from './callers.js';
 
 /**
@@ -18,9 +18,9 @@ const MAX_ROUNDS = 50;
  * group may have no items.
  */
 export class FairQueue<T> extends CallerTree {
-  readonly #items = new Fifo<T>();
-  readonly #new = new Fifo<this>();
-  readonly #old = new Fifo<this>();
+  readonly #items = new Denque<T>();
+  readonly #new = new Denque<this>();
+  readonly #old = new Denque<this>();
   #current: this | undefined;
   #isNewNext = true;
   /**
@@ -38,7 +38,7 @@ export class FairQueue<T> extends CallerTree {
    */
   push(path: readonly unknown[], item: T, isNew = true, level = 0): void {
     this.amount++;
-    if (level === path.length) return this.#items.push(item);
+    if (level === path.length) return void this.#items.push(item);
     let group = this.parts.get(path[level]);
     if (!group) {
       group = this.addPart(path[level]);
@@ -59,7 +59,7 @@ export class FairQueue<T> extends CallerTree {
 
   /** Returns the oldest item with this path. At least one such item must be queued. */
   oldest(path: readonly unknown[]): T {
-    return this.at(path).#items.first as T;
+    return this.at(path).#items.peekFront() as T;
   }
 
   /** Removes the oldest item with this path. At least two such items must be queued. */

@@ -1,3 +1,5 @@
+import leven from 'leven';
+
 /**
  * Returns a suggestion such as `; did you mean --name?` for the known name that is most similar to
  * `given`, or the empty string if no name is similar enough.
@@ -11,25 +13,11 @@ export function didYouMean(given: string, known: Iterable<string>, prefix = ''):
     // If `given` is short, suggest only names that start with the same letter, because two edits
     // can turn a three-letter word into almost any other three-letter word.
     if (given.length <= 3 && given[0] !== name[0]) continue;
-    const distance = editDistance(given, name);
+    const distance = leven(given, name);
     if (distance < best) {
       best = distance;
       advice = `; did you mean ${prefix}${name}?`;
     }
   }
   return advice;
-}
-
-/** Levenshtein distance: the number of letters to insert, remove or replace. */
-function editDistance(a: string, b: string): number {
-  let previous = Array.from({ length: b.length + 1 }, (_, position) => position);
-  for (let i = 0; i < a.length; i++) {
-    const current = [i + 1];
-    for (let j = 0; j < b.length; j++) {
-      const replace = (previous[j] ?? 0) + (a[i] === b[j] ? 0 : 1);
-      current.push(Math.min(replace, (previous[j + 1] ?? 0) + 1, (current[j] ?? 0) + 1));
-    }
-    previous = current;
-  }
-  return previous[b.length] ?? 0;
 }

@@ -1,5 +1,5 @@
+import Denque from 'denque';
 import type { ConnectionMemory } from '../admission/memory-budget.js';
-import { Fifo } from '../lib/fifo.js';
 import type { CallStatus } from '../rpc/handlers.js';
 import {
   ConnectionError,
@@ -300,7 +300,7 @@ export class Outgoing {
    */
   status: CallStatus | null | undefined = undefined;
   /** Null until a message is queued. Most calls never queue one. */
-  #parts: Fifo<Part> | null = null;
+  #parts: Denque<Part> | null = null;
   /** The last part, if it holds concatenated small messages. */
   #joined: Part | null = null;
   /** How many bytes `take` has already consumed from the first part in the queue. */
@@ -312,7 +312,7 @@ export class Outgoing {
 
   /** Queues a message with its prefix. */
   push(message: Uint8Array): void {
-    const parts = (this.#parts ??= new Fifo());
+    const parts = (this.#parts ??= new Denque());
     const prefix = messagePrefix(message);
     if (message.length < MIN_PART_BYTES) {
       const joined = this.#joinedWith(prefix.length + message.length, parts);
@@ -331,7 +331,7 @@ export class Outgoing {
    * Returns a part at the end of the queue that has room for `size` more bytes. Appends a new part
    * if necessary.
    */
-  #joinedWith(size: number, parts: Fifo<Part>): Part {
+  #joinedWith(size: number, parts: Denque<Part>): Part {
     if (this.#joined && this.#joined.end + size <= this.#joined.bytes.length) return this.#joined;
     // The size of the new buffer depends on how many bytes are already queued, so that a single
     // small message takes little memory.
@@ -346,10 +346,10 @@ export class Outgoing {
    * bytes must be queued.
    */
   take(size: number, into: Buffer, at: number): void {
-    const parts = this.#parts as Fifo<Part>;
+    const parts = this.#parts as Denque<Part>;
     this.bytes -= size;
     for (let left = size; left > 0;) {
-      const part = parts.first as Part;
+      const part = parts.peekFront() as Part;
       const end = Math.min(part.end, this.#taken + left);
       into.set(part.bytes.subarray(this.#taken, end), at + size - left);
       left -= end - this.#taken;

@@ -1,6 +1,7 @@
 import { performance } from 'node:perf_hooks';
 import type { Duplex } from 'node:stream';
 import type { PeerCertificate } from 'node:tls';
+import Denque from 'denque';
 import { MEMBER } from '../admission/callers.js';
 import {
   CALL_BYTES,
@@ -10,7 +11,6 @@ import {
 } from '../admission/memory-budget.js';
 import type { Task } from '../admission/turn-scheduler.js';
 import { asError } from '../lib/errors.js';
-import { Fifo } from '../lib/fifo.js';
 import { SeededMap } from '../lib/seeded-map.js';
 import { formatRemoteAddress } from '../net/peer-address.js';
 import { type CallStatus, TOO_MANY_REQUESTS, type UnaryContext } from '../rpc/handlers.js';
@@ -113,7 +113,7 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
   /** Cancels the check that `authenticateEarly` has begun. It is undefined until a check begins. */
   #cancelEarlyCheck: (() => void) | undefined;
   /** Input that is waiting for this connection's next time slice. */
-  #input = new Fifo<{ bytes: Buffer; readonly receivedAt: number }>();
+  #input = new Denque<{ bytes: Buffer; readonly receivedAt: number }>();
   /** The memory that `#input` uses, not counting the bytes of the chunk that is being read. */
   #unreadBytes = 0;
   /** The value that `#lastId` had when input began to queue up. */
@@ -447,14 +447,14 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
    * connection object alive.
    */
   #discardInput(): void {
-    this.#input = new Fifo();
+    this.#input = new Denque();
     this.#unreadBytes = 0;
     this.#resumeFrame = null;
   }
 
   /** Reads the oldest chunk of input. Stops early if the time slice is over. */
   #readChunk(): void {
-    const chunk = this.#input.first;
+    const chunk = this.#input.peekFront();
     if (!chunk) return;
     const { bytes } = chunk;
     this.receivedAt = chunk.receivedAt;

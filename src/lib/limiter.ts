@@ -1,6 +1,6 @@
+import Denque from 'denque';
 import type { Clock } from './clock.js';
 import { Deadlines } from './deadlines.js';
-import { Fifo } from './fifo.js';
 import { onAbort } from './on-abort.js';
 
 /** Deadlines are rounded up to a multiple of this, because each expiry checks all waiters. */
@@ -16,7 +16,7 @@ interface Waiter {
 export class Limiter {
   /** The number of tasks that have left so far. */
   departures = 0;
-  readonly #waiters = new Fifo<Waiter>();
+  readonly #waiters = new Denque<Waiter>();
   readonly #deadlines: Deadlines;
   /** Negative if the last task that entered was heavier than the remaining capacity. */
   #free: number;
@@ -46,7 +46,7 @@ export class Limiter {
         waiter.settle = null;
         this.#deadlines.delete(timer);
         removeListener?.();
-        while (this.#waiters.first?.settle === null) this.#waiters.shift();
+        while (this.#waiters.peekFront()?.settle === null) this.#waiters.shift();
         resolve(hasEntered);
       };
       const giveUp = () => settle(false);
@@ -62,13 +62,16 @@ export class Limiter {
 
   /** Lets all waiting calls of `enter` resolve to false. */
   dismissWaiters(): void {
-    while (this.#waiters.first) this.#waiters.first.settle?.(false);
+    while (this.#waiters.length > 0) this.#waiters.peekFront()?.settle?.(false);
   }
 
   leave(weight: number): void {
     if (weight > 0) this.departures++;
     this.#free += weight;
     const waiters = this.#waiters;
-    while (waiters.first && this.tryEnter(waiters.first.weight)) waiters.first.settle?.(true);
+    for (let first = waiters.peekFront(); first; first = waiters.peekFront()) {
+      if (!this.tryEnter(first.weight)) return;
+      first.settle?.(true);
+    }
   }
 }

@@ -1,9 +1,8 @@
 import { createSocket, type Socket } from 'node:dgram';
 import { once } from 'node:events';
 import { isIP } from 'node:net';
+import { type Answer, decode, encode, type Question } from 'dns-packet';
 
-const TYPES = { A: 1, AAAA: 28, SRV: 33 };
-const HEADER_BYTES = 12;
 const FLAGS_ANSWER = 0x8580;
 const NO_SUCH_NAME = 3;
 /** The flags of responses without records. A referral is neither authoritative nor recursive. */
@@ -53,41 +52,28 @@ export class DnsServer {
   }
 
   #answer(query: Buffer): Buffer | null {
-    const labels: string[] = [];
-    let at = HEADER_BYTES;
-    for (let length; (length = query.readUInt8(at++)) > 0; at += length) {
-      labels.push(query.toString('latin1', at, at + length).toLowerCase());
-    }
-    const name = labels.join('.');
-    const type = query.readUInt16BE(at);
-    if (type === TYPES.A) this.asked.push(name);
-    if (this.silent.has(labels[0] ?? '')) return null;
+    const { id, questions = [] } = decode(query);
+    const [question] = questions as [Question];
+    const { type } = question;
+    const name = question.name.toLowerCase();
+    if (type === 'A') this.asked.push(name);
+    if (this.silent.has(name.split('.')[0] ?? '')) return null;
     const { fault } = this;
-    if (fault === 'silence' || (fault === 'silence for AAAA' && type === TYPES.AAAA)) return null;
+    if (fault === 'silence' || (fault === 'silence for AAAA' && type === 'AAAA')) return null;
     const failure = fault === null || fault === 'silence for AAAA' ? null : FAILURES[fault];
     const known = failure === null ? this.records.get(name) : undefined;
-    const answers = (known ?? []).map(recordOf).filter((one) => one.readUInt16BE(2) === type);
+    const answers = (known ?? [])
+      .map((value) => recordOf(question.name, value))
+      .filter((one) => one.type === type);
     const flags = failure ?? FLAGS_ANSWER | (known ? 0 : NO_SUCH_NAME);
-    const header = words(query.readUInt16BE(0), flags, 1, answers.length, 0, 0);
-    return Buffer.concat([header, query.subarray(HEADER_BYTES, at + 4), ...answers]);
+    return encode({ type: 'response', id, flags, questions, answers });
   }
 }
 
-const words = (...values: number[]): Buffer =>
-  Buffer.from(values.flatMap((value) => [value >> 8, value & 0xff]));
-
-/** It points to the name of the question, and has the class IN and the TTL 0. */
-function recordOf(value: string | number): Buffer {
-  const [type, data] = dataOf(value);
-  return Buffer.concat([words(0xc000 | HEADER_BYTES, type, 1, 0, 0, data.length), data]);
-}
-
-function dataOf(value: string | number): [type: number, data: Buffer] {
+/** The record has the class IN and the TTL 0. */
+function recordOf(name: string, value: string | number): Answer {
   if (typeof value === 'number') {
-    return [TYPES.SRV, Buffer.concat([words(0, 1, value), Buffer.from('\x09localhost\0')])];
+    return { name, type: 'SRV', data: { weight: 1, port: value, target: 'localhost' } };
   }
-  if (isIP(value) === 4) return [TYPES.A, Buffer.from(value.split('.').map(Number))];
-  const groups = value.split(':').length;
-  const full = value.replace('::', `:${'0:'.repeat(9 - groups)}`);
-  return [TYPES.AAAA, words(...full.split(':').map((group) => parseInt(group, 16)))];
+  return { name, type: isIP(value) === 4 ? 'A' : 'AAAA', data: value };
 }

@@ -96,6 +96,7 @@ for (const [name, ...args] of [
   ['yargs-parser', 'version'],
   ['@grpc/grpc-js', 'get', 'a'],
   ['yaml', 'server', '--config-file=package.json'],
+  ['pkijs', 'certs', 'create', 'n1=localhost'],
   ['pino', 'server', '--data-dir=replaced'],
   ['level', 'server', '--data-dir=replaced', ...ANY_PORTS],
 ] as const) {
@@ -107,6 +108,17 @@ for (const [name, ...args] of [
     await assert.rejects(printed(PROGRAM, ...args), { code: 42 });
   });
 }
+
+test('large packages are not loaded until they are needed', async (t) => {
+  const modules = join(project, 'node_modules', 'raftkv', 'node_modules');
+  t.after(() => rmSync(modules, { recursive: true }));
+  for (const name of ['pkijs', 'asn1js', 'cli-table3', 'http-proxy-agent', 'https-proxy-agent']) {
+    mkdirSync(join(modules, name), { recursive: true });
+    writeFileSync(join(modules, name, 'index.js'), 'process.exit(42);');
+  }
+  assert.match(await printed(PROGRAM, 'version'), /^raftkv version/);
+  assert.match(await printed('app.mjs'), /embedded b/);
+});
 
 test('a bucket needs the AWS SDK, and the error says how to get it', async (t) => {
   const list = () => printed(PROGRAM, 'snapshot', 'list', 's3://b/');
@@ -338,12 +350,13 @@ test('npm sbom and the shipped CycloneDX file together name every package that r
     maxBuffer: Infinity,
   });
   const program = ['program/main.cjs', 'program/server.cjs', 'program/bcrypt-thread.mjs'];
+  const code = [...program, 'commonjs/library.js'].map(read).join();
   const entries = ['cli/main.ts', 'embed/thread/main.ts', 'api/auth/bcrypt-thread.mjs', 'index.ts'];
   const used = await packagesUsedBy('external', ...entries, 'testing/index.ts');
   assert.ok(used.includes('jose'), used.join());
   for (const name of used) {
     assert.ok(name in manifest.dependencies && namesIn(sbom.stdout).includes(name), name);
-    assert.match(program.map(read).join(), new RegExp(`(require\\(\\s*"|from ')${name}["'/]`));
+    assert.match(code, new RegExp(`(require\\(\\s*"|from ')${name}["'/]`));
   }
 
   const bundled = await packagesUsedBy('bundle', 'console/main.tsx');
@@ -405,5 +418,5 @@ test('an installation stays small', (t) => {
   const others = sizes.reduce((sum, size) => sum + size);
   const found = `${own.toFixed(1)} MiB, and ${installed.length} packages with ${others.toFixed(1)}`;
   t.diagnostic(found);
-  assert.ok(own < 8 && others < 42 && installed.length <= 100, found);
+  assert.ok(own < 8 && others < 42 && installed.length <= 115, found);
 });

@@ -1,7 +1,7 @@
 import type { ServerResponse } from 'node:http';
+import Denque from 'denque';
 import type { ConnectionMemory } from '../../admission/memory-budget.js';
 import { asError } from '../../lib/errors.js';
-import { Fifo } from '../../lib/fifo.js';
 import { PIECE_BYTES } from './json.js';
 
 /** The memory overhead of a queued message, in addition to its bytes. */
@@ -21,7 +21,7 @@ interface QueuedMessage {
 export class ResponseWriter {
   /** Called when all queued messages have been sent. */
   onDrain: (() => void) | null = null;
-  #queue = new Fifo<QueuedMessage>();
+  #queue = new Denque<QueuedMessage>();
   /** The bytes charged for messages that have not been sent completely. */
   #unsentBytes = 0;
   #isWriting = false;
@@ -38,7 +38,7 @@ export class ResponseWriter {
   ) {
     // Drop the queued messages when the response closes. Otherwise a task that is waiting in the
     // scheduler could keep them in memory after the memory budget has stopped counting them.
-    response.once('close', () => (this.#queue = new Fifo()));
+    response.once('close', () => (this.#queue = new Denque()));
   }
 
   /**
@@ -87,9 +87,9 @@ export class ResponseWriter {
     let piece = '';
     let completedBytes = 0;
     for (
-      let first = this.#queue.first;
+      let first = this.#queue.peekFront();
       first && piece.length < PIECE_BYTES;
-      first = this.#queue.first
+      first = this.#queue.peekFront()
     ) {
       const next = first.text.next();
       if (next.done) completedBytes += (this.#queue.shift() as QueuedMessage).bytes;

@@ -1,8 +1,8 @@
+import Denque from 'denque';
 import { MEMBER } from '../../admission/callers.js';
 import type { TurnScheduler } from '../../admission/turn-scheduler.js';
 import { joinInSteps } from '../../kv/wire/responses.js';
 import { Condition } from '../../lib/condition.js';
-import { Fifo } from '../../lib/fifo.js';
 
 /** A watch response whose parts are waiting to be joined and sent. */
 export interface WholeResponse {
@@ -27,7 +27,7 @@ export interface WholeResponse {
  * than clients read them.
  */
 export class WholeResponses {
-  readonly #queue = new Fifo<WholeResponse>();
+  readonly #queue = new Denque<WholeResponse>();
   #isRunning = false;
   /** Notified when all responses are sent. */
   readonly becameIdle = new Condition();

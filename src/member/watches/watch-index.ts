@@ -1,5 +1,5 @@
+import Denque from 'denque';
 import { compareKeys, type KeyString } from '../../kv/key.js';
-import { Fifo } from '../../lib/fifo.js';
 import type { Random } from '../../lib/random.js';
 import { StringMap } from '../../lib/seeded-map.js';
 import type { HubWatch, WatchGroup } from './watch.js';
@@ -17,7 +17,7 @@ export class WatchIndex {
   readonly #single = new StringMap<WatchGroup[]>();
   readonly #ranges: RangeTree;
   /** Groups that have lost their last watch. See `sweep`. */
-  readonly #emptied = new Fifo<WatchGroup>();
+  readonly #emptied = new Denque<WatchGroup>();
   #size = 0;
 
   /** @param random if null, the index behaves deterministically, which is meant for tests */

@@ -1,6 +1,10 @@
 import { MessageChannel } from 'node:worker_threads';
+import tinyqueue from 'tinyqueue';
 import { asError } from '../../lib/errors.js';
 import type { SeededRandom } from './random.js';
+
+/** The package exports the class itself, but its types declare a property `default`. */
+const TinyQueue = tinyqueue as unknown as typeof tinyqueue.default;
 
 /**
  * A machine that runs one process at a time. `boot` is the number of the current process, and grows
@@ -97,7 +101,7 @@ export class Scheduler {
    * Called after each event and all its continuations have run. It receives the event's machine.
    */
   afterEvent: (machine: Machine | null) => void = () => {};
-  readonly #heap = new EventHeap();
+  readonly #heap = new TinyQueue<SimEvent>([], earliestFirst);
   #sequence = 0;
   #callsOfThisEvent = 0;
   #running = false;
@@ -272,54 +276,6 @@ export interface SimEvent {
   run: (() => void) | null;
 }
 
-/** A binary heap, earliest event first. */
-class EventHeap {
-  #events: SimEvent[] = [];
-
-  peek(): SimEvent | undefined {
-    return this.#events[0];
-  }
-
-  push(event: SimEvent): void {
-    const events = this.#events;
-    let position = events.length;
-    while (position > 0) {
-      const parentPosition = (position - 1) >> 1;
-      const parent = events[parentPosition] as SimEvent;
-      if (isBefore(parent, event)) break;
-      events[position] = parent;
-      position = parentPosition;
-    }
-    events[position] = event;
-  }
-
-  pop(): SimEvent | undefined {
-    const events = this.#events;
-    const first = events[0];
-    const last = events.pop();
-    if (first === undefined || last === undefined || first === last) return first;
-    const size = events.length;
-    let position = 0;
-    for (;;) {
-      let childPosition = 2 * position + 1;
-      if (childPosition >= size) break;
-      let child = events[childPosition] as SimEvent;
-      const right = events[childPosition + 1];
-      if (right !== undefined && isBefore(right, child)) {
-        child = right;
-        childPosition++;
-      }
-      if (isBefore(last, child)) break;
-      events[position] = child;
-      position = childPosition;
-    }
-    events[position] = last;
-    return first;
-  }
-}
-
-function isBefore(a: SimEvent, b: SimEvent): boolean {
-  if (a.timeMs !== b.timeMs) return a.timeMs < b.timeMs;
-  if (a.tie !== b.tie) return a.tie < b.tie;
-  return a.sequence < b.sequence;
+function earliestFirst(a: SimEvent, b: SimEvent): number {
+  return a.timeMs - b.timeMs || a.tie - b.tie || a.sequence - b.sequence;
 }
