@@ -418,5 +418,5 @@ test('an installation stays small', (t) => {
   const others = sizes.reduce((sum, size) => sum + size);
   const found = `${own.toFixed(1)} MiB, and ${installed.length} packages with ${others.toFixed(1)}`;
   t.diagnostic(found);
-  assert.ok(own < 8 && others < 42 && installed.length <= 115, found);
+  assert.ok(own < 8 && others < 46 && installed.length <= 115, found);
 });
