@@ -1,5 +1,6 @@
 import type { TestContext } from 'node:test';
 import type { Clock } from '../src/lib/clock.js';
+import { onAbort } from '../src/lib/on-abort.js';
 
 /** Turns of the event loop before each step of time. */
 const TURNS = 5;
@@ -7,6 +8,7 @@ const TURNS = 5;
 /** A clock that only the test advances. */
 export class ManualClock implements Clock {
   #nowMs = 1_000;
+  #pausedMs = 0;
   /** The function that ends each sleep, with its time. */
   readonly #sleepers = new Map<() => void, number>();
   /** Called at each step of time. */
@@ -16,16 +18,20 @@ export class ManualClock implements Clock {
     return this.#nowMs;
   }
 
+  runningMs(): number {
+    return this.#nowMs - this.#pausedMs;
+  }
+
   sleep(ms: number, giveUp?: AbortSignal): Promise<void> {
     return new Promise((resolve) => {
       if (giveUp?.aborted) return resolve();
       const end = () => {
         this.#sleepers.delete(end);
-        giveUp?.removeEventListener('abort', end);
+        removeListener?.();
         resolve();
       };
       this.#sleepers.set(end, this.#nowMs + Math.max(ms, 0));
-      giveUp?.addEventListener('abort', end);
+      const removeListener = giveUp && onAbort(giveUp, end);
     });
   }
 
@@ -59,6 +65,12 @@ export class ManualClock implements Clock {
   /** Simulates a paused process: the time advances, but sleeps have not ended when this returns. */
   jump(ms: number): void {
     this.#nowMs += ms;
+  }
+
+  /** Simulates a blocked event loop. Unlike `tick`, this does not advance `runningMs`. */
+  pause(ms: number): void {
+    this.#pausedMs += ms;
+    this.tick(ms);
   }
 
   /**

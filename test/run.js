@@ -37,6 +37,7 @@ const NIGHTLY = [
   'cluster/automation.slow.test.ts',
   'cluster/membership.slow.test.ts',
   'cluster/faults.slow.test.ts',
+  'coordination/troubles',
   'storm',
   'week',
   'cluster/slow-links.slow.test.ts',

@@ -1,5 +1,6 @@
 import { backoffMs } from '../lib/backoff.js';
-import type { Clock } from '../lib/clock.js';
+import type { TimeoutClock } from '../lib/clock.js';
+import { Deadlines } from '../lib/deadlines.js';
 import { asError, withCaller } from '../lib/errors.js';
 import { is, type Rules } from '../lib/options.js';
 import type { Random } from '../lib/random.js';
@@ -20,8 +21,9 @@ import {
   checkOptions,
   ClientError,
   isTokenError,
+  noAnswer,
   toClientError,
-  unlessAborted,
+  unlessLate,
 } from './errors.js';
 import type { Answer, CallOptions, Login, Token } from './types.js';
 
@@ -41,6 +43,8 @@ const RETRIES_PER_SUCCESS = 0.1;
 const FIRST_ATTEMPT_PART = 1 / 3;
 /** For the limit on calls in flight, a request counts as one more call per this many bytes. */
 const BYTES_PER_CALL = 32 * 1024;
+/** A call is reported as late after this time, which is longer than an election. */
+const LATE_MS = 5_000;
 /** The timeout for one authentication. */
 const AUTHENTICATE_MS = 5_000;
 
@@ -52,6 +56,8 @@ export const CALL: Rules<CallOptions> = {
   requireLeader: is.boolean,
   isUrgent: is.boolean,
   onUnknownOutcome: is.function,
+  isHarmless: is.boolean,
+  onLate: is.function,
 };
 
 export const NO_HEADER: ResponseHeader = { clusterId: 0n, memberId: 0n, revision: 0, raftTerm: 0 };
@@ -86,14 +92,17 @@ interface Request<T> {
 /** Sends calls and opens streams. Each one goes to the endpoint that `endpoints` selects next. */
 export class Calls {
   #retryBudget = MAX_RETRY_BUDGET;
+  readonly #timeouts: Deadlines;
 
   constructor(
-    readonly clock: Clock,
+    readonly clock: TimeoutClock,
     readonly random: Random,
     readonly endpoints: Endpoints,
     private readonly authenticator: Authenticator | undefined,
     private readonly commandTimeoutMs: () => number,
-  ) {}
+  ) {
+    this.#timeouts = new Deadlines(clock);
+  }
 
   /**
    * Sends a request to the next endpoint. As long as the attempts fail with `retryable` errors, it
@@ -110,18 +119,20 @@ export class Calls {
     checkOptions('a call', options, CALL);
     const {
       timeoutMs = this.commandTimeoutMs(),
-      isIdempotent = method.readOnly,
+      isHarmless = method.readOnly,
+      isIdempotent = isHarmless,
       waitForReady = false,
     } = options;
     const bytes = method.request.encode(message);
     const { all } = this.endpoints;
     const canFailOver = all.length > 1 || (waitForReady && all[0]?.channel.reconnect !== undefined);
     const isLimited = !options.isUrgent && !method.blocking;
+    const begunAt = this.clock.now();
     const request: Request<Answer<Response>> = {
       route: method,
       options,
       isIdempotent,
-      deadline: this.clock.now() + timeoutMs,
+      deadline: begunAt + timeoutMs,
       timeouts: 0,
       weight: isLimited ? 1 + Math.floor(bytes.length / BYTES_PER_CALL) : 0,
       isMovable: isIdempotent && waitForReady,
@@ -134,6 +145,9 @@ export class Calls {
       },
     };
     for (let retries = 0; ; retries++) {
+      const pausedBeforeMs = this.clock.pausedMs();
+      // Without a timeout, a silent member causes no error that could be reported.
+      const timer = timeoutMs === Infinity ? this.#reportSilence(options) : 0;
       try {
         const response = await this.#sendToAny(request);
         this.#retryBudget = Math.min(this.#retryBudget + RETRIES_PER_SUCCESS, MAX_RETRY_BUDGET);
@@ -141,13 +155,25 @@ export class Calls {
       } catch (thrown) {
         const delayMs = backoffMs(BACKOFF, retries, this.random);
         const hasTime = this.clock.now() + delayMs < request.deadline;
-        if (!hasTime || !canRepeat(thrown) || !this.#takeRetry(thrown, waitForReady, retries)) {
-          const maybeApplied = request.maybeExecuted && isIdempotent && !method.readOnly;
+        // An embedded member refuses requests that are old, even if this thread has delayed them.
+        const wasPaused = this.clock.pausedMs() - pausedBeforeMs > MIN_ATTEMPT_MS;
+        const mayRetry = (error: ClientError) =>
+          (wasPaused && retries === 0) || this.#takeRetry(error, waitForReady, retries);
+        if (!hasTime || !canRepeat(thrown) || !mayRetry(thrown)) {
+          const maybeApplied = request.maybeExecuted && isIdempotent && !isHarmless;
           throw withCaller(maybeApplied ? asMaybeApplied(thrown) : thrown);
         }
+        if (this.clock.now() - begunAt > LATE_MS) options.onLate?.(thrown);
         await this.clock.sleep(delayMs, options.signal);
+      } finally {
+        if (timer !== 0) this.#timeouts.delete(timer);
       }
     }
+  }
+
+  #reportSilence({ onLate }: CallOptions): number {
+    const deadline = this.clock.now() + LATE_MS;
+    return this.#timeouts.add({ deadline, onDeadline: () => onLate?.(noAnswer()) });
   }
 
   /**
@@ -217,8 +243,10 @@ export class Calls {
     const { channel } = endpoint;
     const login = this.authenticator?.token(channel);
     try {
-      const token = login && (await unlessAborted(login, signal));
+      const timedOut = () => noAnswer(channel.endpoint);
+      const token = login && (await unlessLate(login, signal, this.#timeouts, deadline, timedOut));
       const timeoutMs = this.#attemptTimeoutMs(request);
+      if (timeoutMs <= 0) throw timedOut();
       return await request.send(channel, {
         path: route.path,
         timeoutMs,

@@ -69,8 +69,8 @@ export interface Channel {
   /** Whether a call can be sent without connecting first. */
   readonly isConnected: boolean;
   /**
-   * Connects without sending a request. Rejects with ClientError CLIENT_UNREACHABLE or
-   * CLIENT_ABORTED.
+   * Connects without sending a request. Rejects with ClientError CLIENT_UNREACHABLE,
+   * CLIENT_TIMEOUT or CLIENT_ABORTED.
    *
    * @param maxMs the time limit that applies instead of `timeoutMs` if the DNS lookup is slow
    */

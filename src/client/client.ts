@@ -105,7 +105,7 @@ export abstract class Client {
 
   /** Renews the lease once. A TTL of 0 in the response means that the lease does not exist. */
   leaseKeepAlive(ID: bigint, call?: CallOptions): Promise<Answer<LeaseKeepAliveResponse>> {
-    const options = { isIdempotent: true, isUrgent: true, ...call };
+    const options = { isHarmless: true, isUrgent: true, ...call };
     return this.call(LeaseService.LeaseKeepAlive, { ID }, options);
   }
 

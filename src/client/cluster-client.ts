@@ -1,4 +1,4 @@
-import { type Clock, SystemClock } from '../lib/clock.js';
+import { type Clock, SystemClock, withoutPauses } from '../lib/clock.js';
 import { callChannel } from '../lib/diagnostics.js';
 import { is, isObject, rule, type Rules } from '../lib/options.js';
 import { type Random, SystemRandom } from '../lib/random.js';
@@ -54,6 +54,7 @@ const WATCH: Rules<WatchRequestOptions> = {
   noPut: is.boolean,
   noDelete: is.boolean,
   progressNotify: is.boolean,
+  reportsCreation: is.boolean,
   signal: is.signal,
 };
 
@@ -83,9 +84,9 @@ export class ClusterClient extends Client {
       dialTimeoutMs = 2_000,
       commandTimeoutMs = 5_000,
       auth,
-      clock = new SystemClock(),
       random = new SystemRandom(),
     } = options;
+    const clock = withoutPauses(options.clock ?? new SystemClock());
     const endpoints = new Endpoints(channels, clock, dialTimeoutMs);
     this.#calls = new Calls(
       clock,

@@ -75,7 +75,7 @@ export class Endpoints {
    */
   async next(weight: number, deadline: number, signal?: AbortSignal) {
     for (;;) {
-      const endpoint = await this.#select(signal, deadline - this.clock.now());
+      const endpoint = await this.#select(signal, deadline);
       const { channel, inFlight } = endpoint;
       if (weight === 0 || inFlight.tryEnter(weight)) return { endpoint, inFlight };
       for (const other of this.all) {
@@ -99,8 +99,10 @@ export class Endpoints {
     do {
       const { inFlight } = endpoint;
       const { departures } = inFlight;
+      const begunAt = this.clock.now();
       await this.clock.sleep(STALL_MS);
-      if (inFlight.departures > departures) continue;
+      const wasPaused = this.clock.now() - begunAt < STALL_MS / 2;
+      if (wasPaused || inFlight.departures > departures) continue;
       this.#setDown(endpoint);
       if (this.all.some((one) => this.#isHealthy(one))) inFlight.dismissWaiters();
       else this.#reconnect(endpoint, this.clock.now() - STALL_MS);
@@ -112,20 +114,25 @@ export class Endpoints {
     return (this.all.length === 1 || this.#isHealthy(endpoint)) && endpoint.channel.isConnected;
   }
 
-  #select(signal: AbortSignal | undefined, leftMs: number): Endpoint | Promise<Endpoint> {
+  #select(signal: AbortSignal | undefined, deadline: number): Endpoint | Promise<Endpoint> {
     const turn = this.#turn++ % this.all.length;
     const endpoint = this.all[turn] as Endpoint;
     return this.#isReady(endpoint) && !signal?.aborted
       ? endpoint
-      : this.#connect(turn, signal, leftMs);
+      : this.#connect(turn, signal, deadline);
   }
 
-  async #connect(turn: number, signal: AbortSignal | undefined, leftMs: number): Promise<Endpoint> {
+  async #connect(
+    turn: number,
+    signal: AbortSignal | undefined,
+    deadline: number,
+  ): Promise<Endpoint> {
     const begunAt = this.clock.now();
-    const timeoutMs = Math.max(0, Math.min(this.dialTimeoutMs, leftMs));
-    const maxMs = Math.min(MAX_SLOW_DIAL_MS, leftMs);
     const dials: Promise<Endpoint>[] = [];
     for (const endpoint of this.#inOrder(turn)) {
+      const leftMs = deadline - this.clock.now();
+      const timeoutMs = Math.max(0, Math.min(this.dialTimeoutMs, leftMs));
+      const maxMs = Math.min(MAX_SLOW_DIAL_MS, leftMs);
       dials.push(endpoint.channel.ready(timeoutMs, signal, maxMs).then(() => endpoint));
       const connected = await this.#firstConnected(dials);
       if (connected !== null) return connected;

@@ -1,3 +1,4 @@
+import type { Deadlines } from '../lib/deadlines.js';
 import { RaftkvError } from '../lib/errors.js';
 import { onAbort } from '../lib/on-abort.js';
 import { optionsCheck } from '../lib/options.js';
@@ -114,6 +115,29 @@ export function unlessAborted<T>(shared: Promise<T>, signal: AbortSignal | undef
   });
 }
 
+/** Like `unlessAborted`, but also rejects with `timeoutError()` when the deadline has passed. */
+export function unlessLate<T>(
+  shared: Promise<T>,
+  signal: AbortSignal | undefined,
+  timeouts: Deadlines,
+  deadline: number,
+  timeoutError: () => Error,
+): Promise<T> {
+  let timer = 0;
+  const bounded = new Promise<T>((resolve, reject) => {
+    timer = timeouts.add({ deadline, onDeadline: () => reject(timeoutError()) });
+    shared.then(resolve, reject);
+  });
+  return unlessAborted(bounded, signal).finally(() => timeouts.delete(timer));
+}
+
+const NO_ANSWER = 'no answer in time';
+
+/** Returns the error for a call that timed out before it had sent its own request. */
+export function noAnswer(endpoint = ''): ClientError {
+  return new ClientError('CLIENT_TIMEOUT', NO_ANSWER, { endpoint, retryable: true });
+}
+
 /**
  * The grpc-js message for REFUSED_STREAM. It means that the server has not processed the call, for
  * example because it is stopping (RFC 9113, 8.7).
@@ -207,7 +231,7 @@ export function toClientError(thrown: unknown, endpoint: string, isWrite = false
   }
   if (!(thrown instanceof ChannelError)) throw thrown;
   const { status, message: text } = thrown;
-  const code = classify(status, text);
+  const code = classify(status, text, isWrite);
   if (code === 'CLIENT_REJECTED') {
     const service = status === Status.UNIMPLEMENTED && UNKNOWN_SERVICE.exec(text)?.[1];
     const message = service
@@ -218,11 +242,20 @@ export function toClientError(thrown: unknown, endpoint: string, isWrite = false
   }
   const maybeApplied = isWrite && !NOT_APPLIED.some((start) => text.startsWith(start));
   const retryable = !maybeApplied && code !== 'CLIENT_FAILED';
-  const message = code === 'CLIENT_TIMEOUT' ? 'no answer in time' : text;
+  const message = code === 'CLIENT_TIMEOUT' ? NO_ANSWER : text;
   return new ClientError(code, message, { endpoint, status, maybeApplied, retryable });
 }
 
-function classify(status: number, text: string): ClientErrorCode {
+/**
+ * The messages of grpc-js for a stream that was reset, or whose connection got a GOAWAY with an
+ * error code. grpc-js invents a status for them, which can look like the server's refusal.
+ */
+const BROKEN_STREAM = /^(Received RST_STREAM|Bandwidth exhausted|Protocol not secure enough)/;
+const REQUEST_TOO_LARGE = /^grpc: received message .*larger than max/;
+
+/** A failure counts as a refusal only if it proves that no write was applied. */
+function classify(status: number, text: string, isWrite: boolean): ClientErrorCode {
+  if (BROKEN_STREAM.test(text)) return 'CLIENT_UNAVAILABLE';
   // A learner refused the request, but a voter can serve it.
   if (text === EtcdError.notForLearners) return 'CLIENT_UNAVAILABLE';
   switch (status) {
@@ -237,11 +270,21 @@ function classify(status: number, text: string): ClientErrorCode {
       if (text === 'context deadline exceeded') return 'CLIENT_TIMEOUT';
       if (OUTAGES.some((start) => text.startsWith(start))) return 'CLIENT_UNAVAILABLE';
       return REJECTIONS.has(text) || findReason(text) ? 'CLIENT_REJECTED' : 'CLIENT_FAILED';
-    case Status.INTERNAL:
-    case Status.ABORTED:
-    case Status.DATA_LOSS:
-      return 'CLIENT_FAILED';
-    default:
+    case Status.RESOURCE_EXHAUSTED:
+      // A server or a proxy also sends this status if the response to a write is too large.
+      return !isWrite || findReason(text) || REQUEST_TOO_LARGE.test(text)
+        ? 'CLIENT_REJECTED'
+        : 'CLIENT_FAILED';
+    case Status.INVALID_ARGUMENT:
+    case Status.NOT_FOUND:
+    case Status.ALREADY_EXISTS:
+    case Status.PERMISSION_DENIED:
+    case Status.FAILED_PRECONDITION:
+    case Status.OUT_OF_RANGE:
+    case Status.UNIMPLEMENTED:
+    case Status.UNAUTHENTICATED:
       return 'CLIENT_REJECTED';
+    default:
+      return 'CLIENT_FAILED';
   }
 }

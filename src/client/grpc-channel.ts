@@ -1,8 +1,10 @@
 import { randomInt } from 'node:crypto';
 import * as grpc from '@grpc/grpc-js';
-import { SystemClock } from '../lib/clock.js';
+import { SystemClock, withoutPauses } from '../lib/clock.js';
+import { Deadlines } from '../lib/deadlines.js';
 import { isResolving } from '../lib/names.js';
 import { onAbort } from '../lib/on-abort.js';
+import { countLongPauses } from '../lib/pauses.js';
 import { AuthService, MaintenanceService } from '../rpc/generated/etcdserverpb.js';
 import { TlsChannelCredentials } from '../tls/channel-credentials.js';
 import {
@@ -16,8 +18,10 @@ import {
   aborted,
   CLIENT_PORT_HINT,
   ClientError,
+  noAnswer,
   NOT_GRPC,
   unlessAborted,
+  unlessLate,
   unreachable,
 } from './errors.js';
 import { GrpcConnection } from './grpc-connection.js';
@@ -45,6 +49,8 @@ const LOOKUP_POLL_MS = 250;
 const DIAL_WAITS_MS = [200, 200, 400, 400, 800, 1_000];
 /** Before each dial, the current connection gets this long to show that it works after all. */
 const HEAD_START_MS = 100;
+/** After a long pause of this process, calls wait at most this long for a working connection. */
+const CHECK_AFTER_PAUSE_MS = 1_000;
 
 const CHANNEL_OPTIONS: grpc.ClientOptions = {
   // No limit here, because the server already limits the size of responses.
@@ -66,12 +72,14 @@ export class GrpcChannel implements Channel {
   readonly #host: string;
   readonly #closed = new AbortController();
   readonly #open: (options?: grpc.ChannelOptions) => GrpcConnection;
+  readonly #timeouts = new Deadlines(withoutPauses(new SystemClock()));
   #connection: GrpcConnection;
   #isReconnecting = false;
   /** New calls wait for the first dial of `reconnect`, which usually finds a working member. */
   #firstDial: Promise<void> | null = null;
   /** Random, so that the clients of a failed member do not all move to the same address. */
   #firstAddress = randomInt(2 ** 16);
+  #longPauses = countLongPauses();
 
   /**
    * @param tls the TLS settings. They apply to https endpoints and to endpoints without a scheme
@@ -108,6 +116,7 @@ export class GrpcChannel implements Channel {
   }
 
   get isConnected(): boolean {
+    this.#checkAfterPause();
     if (this.#closed.signal.aborted || this.#firstDial) return false;
     return this.#connection.isConnected;
   }
@@ -119,7 +128,12 @@ export class GrpcChannel implements Channel {
   async ready(timeoutMs: number, signal?: AbortSignal, maxMs = timeoutMs): Promise<void> {
     let deadline = Date.now() + timeoutMs;
     const lastDeadline = Date.now() + Math.max(timeoutMs, maxMs);
-    if (this.#firstDial) await unlessAborted(this.#firstDial, signal);
+    this.#checkAfterPause();
+    if (this.#firstDial) {
+      const late = () => noAnswer(this.endpoint);
+      const until = this.#timeouts.clock.now() + Math.max(timeoutMs, maxMs);
+      await unlessLate(this.#firstDial, signal, this.#timeouts, until, late);
+    }
     for (;;) {
       if (this.#closed.signal.aborted) throw aborted(this.endpoint);
       if (signal?.aborted) throw aborted(this.endpoint, signal);
@@ -155,9 +169,9 @@ export class GrpcChannel implements Channel {
     return this.#connection.stream(call, listener);
   }
 
-  reconnect(onReplaced: () => void): void {
+  reconnect(onReplaced: () => void, holdMs?: number): void {
     const suspect = this.#connection;
-    void this.#replace(suspect).then(() => {
+    void this.#replace(suspect, holdMs).then(() => {
       if (this.#connection === suspect) return;
       onReplaced();
       suspect.moveCalls();
@@ -171,10 +185,22 @@ export class GrpcChannel implements Channel {
   }
 
   /**
+   * The server may have closed the connection while this process was frozen. A write would then
+   * fail with an unknown outcome, so calls wait until the connection is checked or replaced.
+   */
+  #checkAfterPause(): void {
+    const longPauses = countLongPauses();
+    if (longPauses === this.#longPauses || this.#closed.signal.aborted) return;
+    this.#longPauses = longPauses;
+    if (this.#connection.isConnected) this.reconnect(() => undefined, CHECK_AFTER_PAUSE_MS);
+  }
+
+  /**
    * Replaces the connection, unless no dial succeeds, for example because DNS is down.
    * @param suspect the current connection, if it should stay in case that its member works
+   * @param holdMs how long new calls wait for the first dial. Default: until the second dial
    */
-  async #replace(suspect?: GrpcConnection): Promise<void> {
+  async #replace(suspect?: GrpcConnection, holdMs?: number): Promise<void> {
     if (this.#isReconnecting) return;
     this.#isReconnecting = true;
     const over = new AbortController();
@@ -184,7 +210,8 @@ export class GrpcChannel implements Channel {
       const dial = this.#dial(over, suspect);
       const waited = new SystemClock().sleep(waitMs, over.signal);
       if (position === 0) {
-        this.#firstDial = Promise.race([dial, waited]).finally(() => (this.#firstDial = null));
+        const held = new SystemClock().sleep(holdMs ?? waitMs, over.signal);
+        this.#firstDial = Promise.race([dial, held]).finally(() => (this.#firstDial = null));
       }
       await waited;
     }

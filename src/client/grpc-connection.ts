@@ -1,5 +1,5 @@
 import * as grpc from '@grpc/grpc-js';
-import { SystemClock } from '../lib/clock.js';
+import { SystemClock, withoutPauses } from '../lib/clock.js';
 import { Deadlines } from '../lib/deadlines.js';
 import { onAbort } from '../lib/on-abort.js';
 import { Status } from '../rpc/status.js';
@@ -10,7 +10,6 @@ import {
   type ChannelStreamListener,
   MOVED,
 } from './channel.js';
-import { ClientError } from './errors.js';
 
 /*
  * To cancel a call, gRPC resets its HTTP/2 stream. If the response is already on its way, it
@@ -54,7 +53,7 @@ function weakSignal(parent: AbortSignal): AbortSignal {
 export class GrpcConnection {
   readonly #client: grpc.Client;
   readonly #sockets = new AbortController();
-  readonly #clock = new SystemClock();
+  readonly #clock = withoutPauses(new SystemClock());
   readonly #deadlines = new Deadlines(this.#clock);
   /** For each call in flight, a function that ends it if it is movable. */
   readonly #calls = new Set<() => void>();
@@ -146,9 +145,6 @@ export class GrpcConnection {
   /** Returns the metadata of a call. Throws if the call must not be sent. */
   #prepare({ signal, timeoutMs, requireLeader, token }: ChannelCall): grpc.Metadata {
     if (this.closed.aborted || signal?.aborted) throw CANCELLED;
-    if (timeoutMs <= 0) {
-      throw new ClientError('CLIENT_TIMEOUT', 'the call was not sent in time', { retryable: true });
-    }
     const metadata = new grpc.Metadata();
     if (requireLeader) metadata.set('hasleader', 'true');
     if (token !== undefined) metadata.set('token', token);

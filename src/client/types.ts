@@ -51,6 +51,16 @@ export interface CallOptions {
    * @internal
    */
   readonly onUnknownOutcome?: () => void;
+  /**
+   * If true, the request changes no key. It is repeated like a read, and never has `maybeApplied`.
+   * @internal
+   */
+  readonly isHarmless?: boolean;
+  /**
+   * Receives the reason why a call is still waiting or retrying after several seconds.
+   * @internal
+   */
+  readonly onLate?: ((error: Error) => void) | undefined;
 }
 
 /** A response of the server. Its header is never missing. */
@@ -113,6 +123,11 @@ export interface WatchRequestOptions extends RangeEnd {
    * If true, the watch reports its progress from time to time with a response that has no events.
    */
   readonly progressNotify?: boolean;
+  /**
+   * If true, the watch yields a response with `creation` whenever a member has created it.
+   * @internal
+   */
+  readonly reportsCreation?: boolean;
   /** Ends the watch. */
   readonly signal?: AbortSignal;
 }
@@ -139,6 +154,12 @@ export interface WatchResponse {
   readonly header: ResponseHeader;
   /** The events, ordered by revision. */
   readonly events: readonly KeyValueEvent[];
+  /**
+   * Set if the response only reports that the watch was created. It then says nothing about the
+   * progress of the watch.
+   * @internal
+   */
+  readonly creation?: 'first' | 'resumed';
 }
 
 /**

@@ -142,9 +142,11 @@ export class ResumingWatcher implements Watcher, Subscriber {
   onReply(reply: WatchReply, bytes: number): void {
     const { header = NO_HEADER, created } = reply;
     if (created) {
+      const creation = this.#createdAt === 0 ? 'first' : 'resumed';
       this.#createdAt = header.revision;
       this.#nextRevision ||= header.revision + 1;
       this.#onCreated(header.revision);
+      if (this.options.reportsCreation) this.#deliver({ header, events: [], creation }, 0);
     } else if (reply.events.length > 0) {
       this.#onEvents(reply, header, bytes);
     } else {

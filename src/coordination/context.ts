@@ -1,19 +1,19 @@
 import type { Client } from '../client/client.js';
 import { defaultTimeout } from '../client/default-timeout.js';
-import { ClientError, hasReason, notSentInTime } from '../client/errors.js';
-import type { ClientErrorReason } from '../client/reasons.js';
+import { notSentInTime, unlessLate } from '../client/errors.js';
 import type { Bytes, CallOptions, GetRequestOptions, Txn, TxnResponse } from '../client/types.js';
-import { BootClock, type Clock } from '../lib/clock.js';
+import { BootClock, type Clock, type TimeoutClock, withoutPauses } from '../lib/clock.js';
 import { Deadlines } from '../lib/deadlines.js';
 import { Limiter } from '../lib/limiter.js';
-import { type ConsoleLogger, LOGGER, type Logger } from '../lib/logger.js';
+import { type ConsoleLogger, LimitedLog, LOGGER, type Logger } from '../lib/logger.js';
 import { onAbort, onAnyAbort } from '../lib/on-abort.js';
 import { is, type Rules } from '../lib/options.js';
 import { type Random, SystemRandom } from '../lib/random.js';
 import { type ProcessInfo, thisProcess } from '../lib/this-process.js';
 import { checkOptions } from './arguments.js';
 import { Closing } from './closing.js';
-import { closed } from './errors.js';
+import { CoordinationError, mayBeApplied } from './errors.js';
+import { LocalQueues } from './local-queues.js';
 import { coordinatorLogger } from './logger.js';
 import { NamespacedClient } from './namespaced-client.js';
 import type { Call } from './types.js';
@@ -25,6 +25,7 @@ import type { Call } from './types.js';
 export const MAX_ACQUISITIONS = 128;
 /** The number of jobs that take a step at once, so that thousands of them delay no other call. */
 const MAX_JOB_STEPS = 32;
+const COARSE_TIMER_MS = 25;
 
 /** The options of every coordinator. */
 export interface CoordinatorOptions {
@@ -79,24 +80,24 @@ export interface Context {
   readonly random: Random;
   readonly process: ProcessInfo;
   readonly logger: Logger;
-  readonly defaultTimeoutMs: () => number;
+  /** Logs the error of a request that will be repeated, unless one has just been logged. */
+  readonly reportRetry: (error: Error) => void;
+  readonly defaultTimeoutMs: (weight?: number) => number;
+  /** The deadlines on `clock`. */
   readonly deadlines: Deadlines;
+  /** The clock for `timeoutMs`. It stands still while the application's event loop is paused. */
+  readonly timeoutClock: TimeoutClock;
+  /** The deadlines on `timeoutClock`. */
+  readonly timeouts: Deadlines;
   readonly closing: Closing;
   /**
    * Aborts operations with COORDINATION_CLOSED. This signal is normally `closing.interrupted`. In a
    * context that `untilClosed` has returned, it is `closing.ended`.
    */
   readonly signal: AbortSignal;
-  /**
-   * Tracks pending `Counter.add` calls. Maps each counter's key, including the namespace, to a
-   * promise that resolves when the counter's pending calls have ended.
-   */
-  readonly additions: Map<string, Promise<void>>;
-  /**
-   * The leases to which `once` can still attach new records. A record is a key that marks work as
-   * done.
-   */
-  readonly recordLeases: Set<RecordLease>;
+  readonly queues: LocalQueues;
+  /** The leases to which new keys can still be attached. */
+  readonly sharedLeases: Set<SharedLease>;
   /** The leases of released locks, which the next locks can use. The latest comes last. */
   readonly spareLeases: SpareLease[];
   readonly acquisitions: Limiter;
@@ -112,28 +113,30 @@ export interface SpareLease {
   readonly ttlMs: number;
   /** The clock reading (ms) at which the lease was requested. */
   readonly grantedAt: number;
+  /** The clock reading (ms) at which its last successful grant or renewal was sent. */
+  readonly renewedAt: number;
+  /** Like `renewedAt`, but includes a renewal that has not been answered. */
+  readonly attemptedAt: number;
   /** Removes the lease from `spareLeases`, and revokes it. */
   close(): Promise<void>;
 }
 
-/**
- * A lease for records, which are the keys that `once` writes to mark work as done. Records that are
- * written at about the same time share one lease.
- */
-export interface RecordLease {
+/** A lease for keys that expire at about the same time. See shared-leases.ts. */
+export interface SharedLease {
   readonly id: bigint;
   readonly ttlSeconds: number;
-  /**
-   * The clock reading (ms) until which new work may share this lease. Work that begins later gets
-   * another lease.
-   */
-  readonly sharedUntil: number;
-  /** The number of times that the lease was chosen for a record. */
-  uses: number;
-  /**
-   * Revokes the lease. When the coordinator closes, it calls this method for each lease in
-   * `recordLeases` to which it has not yet tried to attach a record.
-   */
+  /** `once` renews its leases while it cannot get new ones, so it shares none with `put`. */
+  readonly method: 'put' | 'once';
+  /** A clock reading (ms) from before the lease was requested. */
+  readonly createdAt: number;
+  isGranted: boolean;
+  /** The keys for which the lease was chosen, including their namespaces. */
+  readonly keys: Set<string>;
+  /** The number of writes that may have attached a key. */
+  writes: number;
+  /** While a grant is in flight, a promise that resolves when it has ended. */
+  granting: Promise<void> | undefined;
+  /** Revokes the lease if it certainly has no keys. */
   close(): Promise<void>;
 }
 
@@ -156,6 +159,8 @@ export function createContext(options: CreateCoordinatorOptions): Context {
   });
   // No operation can finish without the client, so close the coordinator when the client closes.
   const removeListener = onAbort(client.closed, () => void closing.close({ force: true }));
+  const timeoutClock = withoutPauses(clock);
+  const retryLog = new LimitedLog(logger, () => clock.now());
   const context: Context = {
     client,
     prefix: '',
@@ -163,15 +168,18 @@ export function createContext(options: CreateCoordinatorOptions): Context {
     random,
     process,
     logger,
+    reportRetry: (err) => retryLog.warn('retry', { err }, 'still waiting for the cluster'),
     defaultTimeoutMs: defaultTimeout(defaultTimeoutMs),
     deadlines: new Deadlines(clock),
+    timeoutClock,
+    timeouts: new Deadlines(timeoutClock),
     closing,
     signal: closing.interrupted,
-    additions: new Map(),
-    recordLeases: new Set(),
+    queues: new LocalQueues(timeoutClock),
+    sharedLeases: new Set(),
     spareLeases: [],
-    acquisitions: new Limiter(clock, MAX_ACQUISITIONS),
-    jobSteps: new Limiter(clock, MAX_JOB_STEPS),
+    acquisitions: new Limiter(timeoutClock, MAX_ACQUISITIONS),
+    jobSteps: new Limiter(timeoutClock, MAX_JOB_STEPS),
     participants: new Map(),
   };
   return withPrefix(context, namespace);
@@ -200,6 +208,7 @@ export class Operation {
    */
   readonly signal: AbortSignal;
   readonly #deadline: number;
+  readonly #callerSignal: AbortSignal | undefined;
   readonly #removeListeners: (() => void) | undefined;
 
   /**
@@ -211,7 +220,8 @@ export class Operation {
     { signal, timeoutMs = context.defaultTimeoutMs() }: Call,
     ...others: AbortSignal[]
   ) {
-    this.#deadline = context.clock.now() + timeoutMs;
+    this.#deadline = context.timeoutClock.now() + timeoutMs;
+    this.#callerSignal = signal;
     // Hot path: most calls have no signal.
     if (signal === undefined && others.length === 0) {
       this.signal = context.signal;
@@ -224,12 +234,23 @@ export class Operation {
   }
 
   get leftMs(): number {
-    return this.#deadline - this.context.clock.now();
+    return this.#deadline - this.context.timeoutClock.now();
   }
 
   /** Options for the next request. */
   get request(): CallOptions {
-    return { signal: this.signal, timeoutMs: this.leftMs, waitForReady: true };
+    const { signal, leftMs: timeoutMs } = this;
+    return { signal, timeoutMs, waitForReady: true, onLate: this.context.reportRetry };
+  }
+
+  /** Options for a series of requests. Each request gets the time that is left when it begins. */
+  get series(): CallOptions {
+    return Object.defineProperty(this.request, 'timeoutMs', { get: () => this.leftMs });
+  }
+
+  /** Options for a request that changes no key, such as the grant of a lease. */
+  get harmless(): CallOptions {
+    return { ...this.request, isHarmless: true };
   }
 
   /**
@@ -270,20 +291,9 @@ export class Operation {
     }
   }
 
-  /** Repeats `attempt` every `delayMs` as long as it fails with the given `reason`. */
-  async retryOn<T>(
-    reason: ClientErrorReason,
-    delayMs: number,
-    attempt: () => Promise<T>,
-  ): Promise<T> {
-    for (;;) {
-      try {
-        return await attempt();
-      } catch (thrown) {
-        if (!hasReason(thrown, reason) || this.leftMs <= delayMs) throw thrown;
-        await this.context.clock.sleep(delayMs, this.signal);
-      }
-    }
+  /** Waits for a promise that does not end by itself at this operation's timeout or signal. */
+  waitFor<T>(promise: Promise<T>, timeoutError: () => Error): Promise<T> {
+    return unlessLate(promise, this.signal, this.context.timeouts, this.#deadline, timeoutError);
   }
 
   /**
@@ -293,10 +303,13 @@ export class Operation {
   errorFor(thrown: unknown): unknown {
     if (!this.signal.aborted) return thrown;
     const reason: unknown = this.signal.reason;
-    const maybeApplied = thrown instanceof ClientError && thrown.maybeApplied;
-    return maybeApplied && reason === this.context.signal.reason
-      ? closed('the coordinator', true)
-      : reason;
+    const isOwnReason =
+      reason instanceof CoordinationError && reason !== this.#callerSignal?.reason;
+    // The caller's signal can be one that the coordinator fires when it closes.
+    const isClosed = reason === this.context.signal.reason;
+    if (!mayBeApplied(thrown) || !(isOwnReason || isClosed)) return reason;
+    const { code, message, retryable } = reason as CoordinationError;
+    return new CoordinationError(code, message, { retryable, maybeApplied: true });
   }
 
   end(): void {
@@ -335,6 +348,13 @@ export function runUntil<T>(context: Context, signals: AbortSignal[], work: Task
 /** Calls `onDeadline` after `ms`. Returns a function that cancels the timer. */
 export function setTimer({ clock, deadlines }: Context, ms: number, onDeadline: () => void) {
   const id = deadlines.add({ deadline: clock.now() + ms, onDeadline });
+  return () => deadlines.delete(id);
+}
+
+/** Like `setTimer`, but can fire slightly early, so that thousands of timers need few wakeups. */
+export function setCoarseTimer({ clock, deadlines }: Context, ms: number, onDeadline: () => void) {
+  const deadline = Math.floor((clock.now() + ms) / COARSE_TIMER_MS) * COARSE_TIMER_MS;
+  const id = deadlines.add({ deadline, onDeadline });
   return () => deadlines.delete(id);
 }
 

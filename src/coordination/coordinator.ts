@@ -171,10 +171,12 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
 
   /**
    * Replaces the value with the result of `change`, and returns the new entry. The key keeps its
-   * lease.
+   * lease. The calls of one coordinator for one key run one at a time.
    *
    * @param change receives `undefined` if the key does not exist. It is called again if another
-   *   client writes the key before the result is stored. `timeoutMs` does not interrupt `change`
+   *   client writes the key before the result is stored
+   * @throws {@link CoordinationError} `COORDINATION_TIMEOUT` if earlier calls or `change` use up
+   *   `timeoutMs`. Nothing is written then
    * @example
    * ```ts
    * const teams = coordinator.namespace('teams/', { codec: json<string[]>() });
@@ -263,8 +265,8 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
   }
 
   /**
-   * Waits until this client owns the lock. Clients get it in the order of their calls. Names do not
-   * form a hierarchy: other keys and locks below `<name>/` do not block this lock.
+   * Waits until this client owns the lock. Clients get it in the order of their requests. Names do
+   * not form a hierarchy: other keys and locks below `<name>/` do not block this lock.
    *
    * @throws {@link CoordinationError} `COORDINATION_TIMEOUT` after `waitMs`
    * @example

@@ -1,3 +1,4 @@
+import { ClientError } from '../client/errors.js';
 import { RaftkvError } from '../lib/errors.js';
 import type { Cancellable, Holder } from './types.js';
 
@@ -58,12 +59,8 @@ export class CoordinationError extends RaftkvError {
   }
 }
 
-/**
- * Creates a COORDINATION_CLOSED error.
- * @param maybeApplied whether the interrupted call had already sent a write
- */
-export function closed(what = 'the coordinator', maybeApplied = false): CoordinationError {
-  return new CoordinationError('COORDINATION_CLOSED', `${what} is closed`, { maybeApplied });
+export function closed(what: string): CoordinationError {
+  return new CoordinationError('COORDINATION_CLOSED', `${what} is closed`);
 }
 
 export function timedOut(why: string): CoordinationError {
@@ -72,6 +69,11 @@ export function timedOut(why: string): CoordinationError {
 
 export function leaseLost(why: string, cause?: unknown): CoordinationError {
   return new CoordinationError('COORDINATION_LEASE_LOST', why, { retryable: true, cause });
+}
+
+export function mayBeApplied(thrown: unknown): boolean {
+  const isOurs = thrown instanceof ClientError || thrown instanceof CoordinationError;
+  return isOurs && thrown.maybeApplied;
 }
 
 export function hasCode(

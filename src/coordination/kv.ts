@@ -1,4 +1,3 @@
-import { ClientError } from '../client/errors.js';
 import { opGet, opPut, rangeResult } from '../client/messages.js';
 import { pagesOf, toBuffer } from '../client/ranges.js';
 import type { Bytes, KeyValue } from '../client/types.js';
@@ -6,17 +5,12 @@ import { is, type Rules } from '../lib/options.js';
 import { CALL, checkArgument, checkCall, KEY_OR_PREFIX } from './arguments.js';
 import type { Codec } from './codecs.js';
 import { type Context, type Operation, run, runIterator } from './context.js';
-import { badArgument, CoordinationError } from './errors.js';
-import {
-  grantUnrenewed,
-  LEASE,
-  type Lease,
-  requireLeaseId,
-  rethrowAsLost,
-  revoke,
-} from './lease.js';
+import { badArgument, CoordinationError, timedOut } from './errors.js';
+import { LEASE, type Lease, requireLeaseId, rethrowAsLost } from './lease.js';
+import { withSharedLease } from './shared-leases.js';
 import type { Call, Entry, Key, Prefix } from './types.js';
 import {
+  decodeAfterWrite,
   decodeValue,
   encodeValue,
   isCreatedAt,
@@ -26,6 +20,7 @@ import {
   toEntry,
   toRange,
 } from './values.js';
+import { runSerially } from './wait.js';
 
 /** The options of {@link Coordinator.get}. */
 export interface ReadOptions extends Call {
@@ -43,7 +38,10 @@ export interface ReadOptions extends Call {
 
 const READ: Rules<ReadOptions> = { serializable: is.boolean, revision: is.integerFrom(0), ...CALL };
 
-/** The options of {@link Coordinator.list}. `timeoutMs` applies to each page. */
+/**
+ * The options of {@link Coordinator.list}. `timeoutMs` covers all pages of `list` and `keys`. The
+ * default timeout, and the `timeoutMs` of `scan`, apply to each page.
+ */
 export interface ListOptions extends ReadOptions {
   /** The maximum number of keys per request. Default: 10,000. */
   readonly pageSize?: number | undefined;
@@ -64,7 +62,8 @@ const LIST: Rules<ListOptions> = {
 export interface PutOptions extends Call {
   /**
    * The key expires after this time, in milliseconds. The time is rounded up to whole seconds, and
-   * the server enforces a minimum, 2 seconds by default.
+   * the server enforces a minimum, 2 seconds by default. The key can stay up to 10% or one second
+   * longer, because keys with similar TTLs share a lease.
    */
   readonly ttlMs?: number | undefined;
   /** The key is deleted when this lease ends. Cannot be combined with `ttlMs`. */
@@ -118,14 +117,14 @@ export class KeyStore<T, Input> {
   }
 
   /** @param method the name of the public method that was called, for use in error messages */
-  entries(method: string, prefix: Key, options?: ListOptions): AsyncIterable<Entry<T>> {
+  entries(method: 'list' | 'scan', prefix: Key, options?: ListOptions): AsyncIterable<Entry<T>> {
     checkCall(method, { prefix }, options, LIST);
-    return this.#readAll(prefix, (kv) => toEntry(kv, this.codec), options);
+    return this.#readAll(method, prefix, (kv) => toEntry(kv, this.codec), options);
   }
 
   keys(prefix: Key, options?: ListOptions): AsyncIterable<string> {
     checkCall('keys', { prefix }, options, LIST);
-    return this.#readAll(prefix, ({ key }) => key.toString(), options, true);
+    return this.#readAll('keys', prefix, ({ key }) => key.toString(), options);
   }
 
   async put(key: Key, value: Input, options: PutOptions = {}): Promise<PutResult> {
@@ -135,20 +134,12 @@ export class KeyStore<T, Input> {
     if (ttlMs !== undefined && lease !== undefined) {
       throw badArgument('a key can have only one lease: pass either ttlMs or lease');
     }
-    return run(this.context, options, async (operation) => {
-      const leaseId =
-        ttlMs === undefined ? requireLeaseId(lease) : (await grantUnrenewed(operation, ttlMs)).ID;
-      try {
-        const { header } = await sendPut(operation, key, bytes, leaseId, options);
-        return { revision: header.revision };
-      } catch (thrown) {
-        // Revoke the lease that was granted for this put. If the put may have been applied, keep
-        // the lease, because revoking it would delete the key.
-        const maybeApplied = thrown instanceof ClientError && thrown.maybeApplied;
-        if (ttlMs !== undefined && !maybeApplied) void revoke(this.context, leaseId);
-        return rethrowAsLost(thrown);
-      }
+    const { header } = await run(this.context, options, (operation) => {
+      const send = (leaseId: bigint) => sendPut(operation, key, bytes, leaseId, options);
+      if (ttlMs === undefined) return send(requireLeaseId(lease)).catch(rethrowAsLost);
+      return withSharedLease(operation, { key, ttlMs, method: 'put' }, send);
     });
+    return { revision: header.revision };
   }
 
   async delete(target: Key | Prefix, call: Call = {}): Promise<DeleteResult> {
@@ -173,10 +164,13 @@ export class KeyStore<T, Input> {
   ): Promise<Entry<T>> {
     checkCall('update', { key, change }, call);
     const { context, codec } = this;
-    return run(context, call, async (operation) => {
+    const tooSlow = () =>
+      timedOut(`the function that updates key ${keyText(key)} did not return in time`);
+    return runSerially(context, key, call, async (operation) => {
       let { kv } = await operation.get(key);
       for (;;) {
-        const value = encodeValue(key, await change(kv && decodeValue(kv, codec)), codec);
+        const changed = Promise.resolve(change(kv && decodeValue(kv, codec)));
+        const value = encodeValue(key, await operation.waitFor(changed, tooSlow), codec);
         const { succeeded, header, responses } = await operation.txn({
           compare: [isModifiedAt(key, kv?.modRevision)],
           success: [opPut(key, value, { ignoreLease: kv !== undefined })],
@@ -186,7 +180,8 @@ export class KeyStore<T, Input> {
           const { revision: modRevision } = header;
           const { createRevision = modRevision, version = 0, lease = 0n } = kv ?? {};
           const written = { key: toBuffer(key), value: toBuffer(value), lease };
-          return toEntry({ ...written, modRevision, createRevision, version: version + 1 }, codec);
+          const stored = { ...written, modRevision, createRevision, version: version + 1 };
+          return decodeAfterWrite('the update', () => toEntry(stored, codec));
         }
         [kv] = rangeResult(responses[0]);
       }
@@ -198,10 +193,10 @@ export class KeyStore<T, Input> {
    * first page was read.
    */
   #readAll<Item>(
+    method: 'list' | 'keys' | 'scan',
     prefix: Key,
     toItem: (kv: KeyValue) => Item,
     options: ListOptions = {},
-    keysOnly = false,
   ): AsyncIterable<Item> {
     const { context } = this;
     const { pageSize, limit = Infinity, order } = options;
@@ -209,10 +204,13 @@ export class KeyStore<T, Input> {
     const { key, rangeEnd } = prefixRange(prefix);
     // NONE returns keys in ascending order without the cost of sorting.
     const sortOrder = order === 'descending' ? 'DESCEND' : 'NONE';
+    const keysOnly = method === 'keys';
+    const coversAllPages = method !== 'scan' && options.timeoutMs !== undefined;
     const range = { rangeEnd, revision, serializable, keysOnly, limit, sortOrder } as const;
-    return runIterator(context, options, async function* ({ request }) {
+    return runIterator(context, options, async function* ({ request, series }) {
       if (limit <= 0) return;
-      const pages = pagesOf(context.client, key, range, { ...request, timeoutMs }, pageSize);
+      const call = coversAllPages ? series : { ...request, timeoutMs };
+      const pages = pagesOf(context.client, key, range, call, pageSize);
       for await (const { kvs } of pages) for (const kv of kvs) yield toItem(kv);
     });
   }

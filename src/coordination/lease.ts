@@ -3,7 +3,14 @@ import type { CallOptions, Txn, TxnResponse } from '../client/types.js';
 import { leaseLostChannel } from '../lib/diagnostics.js';
 import { formatPaddedId } from '../lib/ids.js';
 import { rule } from '../lib/options.js';
-import { type Context, MAX_ACQUISITIONS, type Operation, type SpareLease } from './context.js';
+import {
+  type Context,
+  MAX_ACQUISITIONS,
+  type Operation,
+  setCoarseTimer,
+  setTimer,
+  type SpareLease,
+} from './context.js';
 import { type CoordinationError, leaseLost } from './errors.js';
 
 /**
@@ -16,6 +23,18 @@ const VALID_FRACTION = 0.9;
 /** A lease is renewed after this fraction of its TTL, as in clientv3. */
 const RENEWAL_FRACTION = 1 / 3;
 /**
+ * A spare lease is renewed at its next use if more than this fraction of its TTL has passed. So
+ * how long a lock's work may pause does not depend on earlier locks.
+ */
+const FRESH_FRACTION = 0.05;
+/** A lock waits at most this long for that renewal, which etcd's gRPC proxy delays. */
+const REFRESH_WAIT_MS = 20;
+/**
+ * The timeout of a renewal does not count pauses, but the TTL does. So if a renewal has no answer
+ * after pauses of this fraction of the TTL, another one is sent, usually to another member.
+ */
+const RESEND_FRACTION = 0.1;
+/**
  * The delay before another attempt to renew the lease. It applies to the failures that the
  * underlying client does not retry by itself.
  */
@@ -25,7 +44,7 @@ const REVOKE_TIMEOUT_MS = 2_000;
 const MAX_SPARE_LEASES = 4 * MAX_ACQUISITIONS;
 
 /** The default lease TTL for locks, elections, registrations and other recipes. */
-const DEFAULT_TTL_MS = 10_000;
+export const DEFAULT_TTL_MS = 10_000;
 
 type Grant = Omit<SpareLease, 'close'>;
 
@@ -51,9 +70,13 @@ export class Lease implements AsyncDisposable {
   readonly #name: string | undefined;
   readonly #over = new AbortController();
   readonly #deadlineId: number;
+  readonly #cancelRenewals: () => void;
   #ttlMs: number;
   /** The clock reading (ms) at which the last successful renewal was sent. */
   #renewedAt: number;
+  #retryAt = -Infinity;
+  /** The renewal that `reuse` has sent. */
+  #refreshing: Promise<void> | undefined;
   #isGone = false;
   #lastFailure: unknown;
   #end: Promise<void> | null = null;
@@ -65,10 +88,15 @@ export class Lease implements AsyncDisposable {
     this.leaseId = grant.id;
     this.id = formatPaddedId(grant.id);
     this.#ttlMs = grant.ttlMs;
-    this.#renewedAt = grant.grantedAt;
+    this.#renewedAt = grant.renewedAt;
     context.closing.open.add(this);
     this.#deadlineId = context.deadlines.add(this);
-    void this.#renew();
+    // Most locks end before their first renewal, and this timer is cheaper than a sleep.
+    this.#cancelRenewals = setCoarseTimer(
+      context,
+      this.#dueAt - context.clock.now(),
+      () => void this.#renew(),
+    );
   }
 
   /**
@@ -82,8 +110,20 @@ export class Lease implements AsyncDisposable {
     const { context } = operation;
     for (;;) {
       const grantedAt = context.clock.now();
-      const { ID, TTL } = await grantUnrenewed(operation, ttlMs);
-      const grant = { id: ID, requestedTtlMs: ttlMs, ttlMs: TTL * 1_000, grantedAt };
+      // If a response is lost, the server may grant several leases. The unused ones expire.
+      const { ID, TTL } = await context.client.leaseGrant(
+        toTtlSeconds(ttlMs),
+        0n,
+        operation.harmless,
+      );
+      const grant = {
+        id: ID,
+        requestedTtlMs: ttlMs,
+        ttlMs: TTL * 1_000,
+        grantedAt,
+        renewedAt: grantedAt,
+        attemptedAt: grantedAt,
+      };
       if (ageInTtls(context, grant) < VALID_FRACTION) return new Lease(context, grant, name);
       void revoke(context, ID);
     }
@@ -101,7 +141,12 @@ export class Lease implements AsyncDisposable {
     );
     if (spare === undefined) return Lease.grant(operation, ttlMs, name);
     removeSpare(context, spare);
-    return new Lease(context, spare, name);
+    const now = context.clock.now();
+    const isFresh = now - spare.attemptedAt < spare.ttlMs * FRESH_FRACTION;
+    if (isFresh) return new Lease(context, spare, name);
+    const lease = new Lease(context, { ...spare, attemptedAt: now }, name);
+    lease.#refreshing = lease.#sendRenewal({ signal: context.closing.ended });
+    return lease;
   }
 
   /** The TTL that the server has granted, in milliseconds. */
@@ -140,9 +185,11 @@ export class Lease implements AsyncDisposable {
    * can still create the keys after they were released, so the lease is then not reused.
    * @internal
    */
-  attach({ context, repeatable }: Operation, txn: Txn): Promise<TxnResponse> {
+  async attach({ context, repeatable }: Operation, txn: Txn): Promise<TxnResponse> {
     const onUnknownOutcome = () => (this.mayHaveOtherKeys = true);
-    return context.client.txn(txn, { ...repeatable, onUnknownOutcome });
+    const response = await context.client.txn(txn, { ...repeatable, onUnknownOutcome });
+    if (this.#refreshing) await endsWithin(context, REFRESH_WAIT_MS, this.#refreshing);
+    return response;
   }
 
   /**
@@ -180,6 +227,11 @@ export class Lease implements AsyncDisposable {
     if (this.#over.signal.aborted) return;
     const error = leaseLost(why, cause);
     this.#abort(error);
+    this.reportLoss(error);
+  }
+
+  /** @internal */
+  reportLoss(error: CoordinationError): void {
     this.#context.logger.warn({ lease: this.id, holds: this.#name, err: error }, 'lost a lease');
     leaseLostChannel.publish({ lease: this.id, error });
   }
@@ -194,6 +246,7 @@ export class Lease implements AsyncDisposable {
 
   #abort(reason: CoordinationError): void {
     this.#over.abort(reason);
+    this.#cancelRenewals();
     this.#context.deadlines.delete(this.#deadlineId);
     this.#context.closing.open.delete(this);
   }
@@ -202,13 +255,13 @@ export class Lease implements AsyncDisposable {
     const context = this.#context;
     const wasLost = this.signal.aborted;
     if (this.#isGone) return;
-    const isKept =
-      deleteKeys && !wasLost && !this.mayHaveOtherKeys && isReusable(context, this.#grant);
+    const isKept = !this.mayHaveOtherKeys && isReusable(context, this.#grant);
     // Send the request first, so that the listeners of `signal` cannot delay it. Another client
     // may be waiting for the keys of this lease to be deleted.
-    const deleted = isKept
-      ? delayClosing(context, keepAsSpare(context, this.#grant, deleteKeys))
-      : revoke(context, this.leaseId);
+    const deleted =
+      deleteKeys && !wasLost
+        ? delayClosing(context, this.#empty(deleteKeys, isKept))
+        : revoke(context, this.leaseId);
     // If the lease was lost, do not wait for the revocation, because the cluster may be
     // unavailable.
     if (wasLost) return;
@@ -216,29 +269,55 @@ export class Lease implements AsyncDisposable {
     await deleted;
   }
 
+  /** Deletes the keys of the lease, and then keeps or revokes it. Never rejects. */
+  async #empty(deleteKeys: DeleteKeys, isKept: boolean): Promise<void> {
+    const context = this.#context;
+    const { timeoutClock } = context;
+    const deadline = timeoutClock.now() + REVOKE_TIMEOUT_MS;
+    const call = { timeoutMs: REVOKE_TIMEOUT_MS / 3, isUrgent: true };
+    const isDeleted = await deleteKeys(call).catch(() => false);
+    if (isDeleted && isKept) keepAsSpare(context, { ...this.#grant, renewedAt: this.#renewedAt });
+    else await revoke(context, this.leaseId, deadline - timeoutClock.now());
+  }
+
+  /** The clock reading (ms) at which the next renewal is due. */
+  get #dueAt(): number {
+    return Math.max(this.#retryAt, this.#renewedAt + this.#ttlMs * RENEWAL_FRACTION);
+  }
+
   async #renew(): Promise<void> {
-    const { clock, client } = this.#context;
+    const { clock, timeoutClock } = this.#context;
     const { signal } = this.#over;
-    for (let delayMs = 0; !signal.aborted; delayMs = RETRY_DELAY_MS) {
-      await clock.sleep(
-        Math.max(delayMs, this.#renewedAt + this.#ttlMs * RENEWAL_FRACTION - clock.now()),
-        signal,
-      );
-      const sentAt = clock.now();
-      const call = { signal, timeoutMs: this.deadline - sentAt, waitForReady: true };
+    while (!signal.aborted) {
+      // After a pause, even the shortest sleep could last until the end of the next pause.
+      if (this.#dueAt > clock.now()) await clock.sleep(this.#dueAt - clock.now(), signal);
       // Do not renew once the deadline has passed. The renewal might still succeed, but `signal`
       // may already have told the application that the lease is lost.
       if (this.signal.aborted) return;
-      try {
-        const { TTL } = await client.leaseKeepAlive(this.leaseId, call);
-        if (TTL <= 0) this.#onGone();
-        if (this.signal.aborted) return;
-        this.#ttlMs = TTL * 1_000;
-        this.#renewedAt = sentAt;
-      } catch (thrown) {
-        this.#lastFailure = thrown;
-        this.loseIfNotFound(thrown);
+      const timeoutMs = this.deadline - clock.now();
+      const renewal = this.#sendRenewal({ signal, timeoutMs, waitForReady: true });
+      const resendMs = this.#ttlMs * RESEND_FRACTION;
+      const pausedBeforeMs = timeoutClock.pausedMs();
+      while (!(await endsWithin(this.#context, resendMs, renewal))) {
+        if (timeoutClock.pausedMs() - pausedBeforeMs >= resendMs) break;
       }
+    }
+  }
+
+  /** Never rejects. */
+  async #sendRenewal(call: CallOptions): Promise<void> {
+    const { clock, client } = this.#context;
+    const sentAt = clock.now();
+    try {
+      const { TTL } = await client.leaseKeepAlive(this.leaseId, call);
+      if (TTL <= 0) this.#onGone();
+      if (this.signal.aborted) return;
+      this.#ttlMs = TTL * 1_000;
+      this.#renewedAt = Math.max(this.#renewedAt, sentAt);
+    } catch (thrown) {
+      this.#retryAt = clock.now() + RETRY_DELAY_MS;
+      this.#lastFailure = thrown;
+      this.loseIfNotFound(thrown);
     }
   }
 
@@ -248,25 +327,27 @@ export class Lease implements AsyncDisposable {
   }
 }
 
-function ageInTtls({ clock }: Context, { grantedAt, ttlMs }: Grant): number {
-  return (clock.now() - grantedAt) / ttlMs;
+function endsWithin(context: Context, ms: number, renewal: Promise<void>): Promise<boolean> {
+  return new Promise((resolve) => {
+    const cancelTimer = setTimer(context, ms, () => resolve(false));
+    void renewal.then(cancelTimer).then(() => resolve(true));
+  });
+}
+
+function ageInTtls({ clock }: Context, { renewedAt, ttlMs }: Grant): number {
+  return (clock.now() - renewedAt) / ttlMs;
 }
 
 /**
- * A lease is reused only until its first renewal is due. So a spare lease needs no timer, and each
- * lock begins with as much time as a renewed lease has.
+ * A lease is reused only shortly after its grant. So a spare lease needs no timer, and an operator
+ * who revokes the lease of one lock does not hit a much later one.
  */
-function isReusable(context: Context, grant: Grant): boolean {
-  return ageInTtls(context, grant) < RENEWAL_FRACTION && !context.closing.begun.aborted;
+function isReusable({ clock, closing }: Context, { grantedAt, ttlMs }: Grant): boolean {
+  return clock.now() - grantedAt < ttlMs * RENEWAL_FRACTION && !closing.begun.aborted;
 }
 
-/** Deletes the keys of a lease and keeps it. If that fails, revokes the lease. Never rejects. */
-async function keepAsSpare(context: Context, grant: Grant, deleteKeys: DeleteKeys): Promise<void> {
-  const { clock, closing, spareLeases } = context;
-  const deadline = clock.now() + REVOKE_TIMEOUT_MS;
-  const call = { timeoutMs: REVOKE_TIMEOUT_MS / 3, isUrgent: true };
-  const isEmpty = await deleteKeys(call).catch(() => false);
-  if (!isEmpty) return revoke(context, grant.id, deadline - clock.now());
+function keepAsSpare(context: Context, grant: Grant): void {
+  const { closing, spareLeases } = context;
   // Let unused leases expire. In etcd, each revocation delays the next lock by milliseconds.
   while (spareLeases[0] && ageInTtls(context, spareLeases[0]) >= 1) {
     removeSpare(context, spareLeases[0]);
@@ -311,14 +392,6 @@ export function rethrowAsLost(thrown: unknown): never {
 
 export function toTtlSeconds(ttlMs: number): number {
   return Math.max(1, Math.ceil(ttlMs / 1_000));
-}
-
-/**
- * Grants a lease that is not renewed. If the client repeats the request after a lost response, the
- * server may grant several leases. The unused ones remain until they expire.
- */
-export function grantUnrenewed({ context, repeatable }: Operation, ttlMs: number) {
-  return context.client.leaseGrant(toTtlSeconds(ttlMs), 0n, repeatable);
 }
 
 /**

@@ -82,13 +82,13 @@ export class NamespacedClient extends Client {
       requestProgress: () => watcher.requestProgress(),
       close: () => watcher.close(),
       async *[Symbol.asyncIterator]() {
-        for await (const { header, events } of watcher) {
-          const stripped = events.map(({ type, kv, prevKv }) => ({
+        for await (const response of watcher) {
+          const stripped = response.events.map(({ type, kv, prevKv }) => ({
             type,
             kv: strip(kv),
             prevKv: prevKv && strip(prevKv),
           }));
-          yield { header, events: stripped };
+          yield { ...response, events: stripped };
         }
       },
     };

@@ -3,11 +3,11 @@ import type { Txn } from '../client/types.js';
 import { is, type Rule, type Rules } from '../lib/options.js';
 import { checkCall, checkOptions, KEY_OR_PREFIX } from './arguments.js';
 import { run } from './context.js';
-import { badArgument, CoordinationError } from './errors.js';
+import { badArgument } from './errors.js';
 import type { KeyStore } from './kv.js';
 import { LEASE, type Lease, requireLeaseId, rethrowAsLost } from './lease.js';
 import type { Call, Entry, Key, Prefix } from './types.js';
-import { type Encoder, encodeValue, toEntry, toRange } from './values.js';
+import { decodeAfterWrite, type Encoder, encodeValue, toEntry, toRange } from './values.js';
 
 /**
  * Comparisons and operations that the cluster executes atomically. A transaction is a plain object.
@@ -150,21 +150,18 @@ export async function txn<T, Input>(
       ? [opGet(onlyCompared.key, { countOnly: true })]
       : failure.map((one) => toOperation(one, codec)),
   };
+  const isHarmless = [...success, ...failure].every((one) => 'get' in one);
   const { succeeded, header, responses } = await run(context, call, (operation) =>
-    operation.txn(request).catch(rethrowAsLost),
+    context.client.txn(request, { ...operation.request, isHarmless }).catch(rethrowAsLost),
   );
-  try {
-    const results = (onlyCompared ? [] : responses).map((result) => ({
+  const decode = () =>
+    (onlyCompared ? [] : responses).map((result) => ({
       entries: rangeResult(result).map((kv) => toEntry(kv, codec)),
       deleted: result.response?.case === 'responseDeleteRange' ? result.response.value.deleted : 0,
     }));
-    return { succeeded, revision: header.revision, results };
-  } catch (thrown) {
-    const hasWritten = (succeeded ? success : failure).some((one) => !('get' in one));
-    if (!hasWritten || !(thrown instanceof CoordinationError)) throw thrown;
-    const message = `the transaction was applied, but ${thrown.message}`;
-    throw new CoordinationError(thrown.code, message, { maybeApplied: true, cause: thrown.cause });
-  }
+  const hasWritten = (succeeded ? success : failure).some((one) => !('get' in one));
+  const results = hasWritten ? decodeAfterWrite('the transaction', decode) : decode();
+  return { succeeded, revision: header.revision, results };
 }
 
 /**

@@ -34,6 +34,17 @@ export function decodeValue<T>({ key, value, modRevision }: KeyValue, codec: Dec
   }
 }
 
+/** Decodes the result of a write. If the codec rejects it, the error has `maybeApplied`. */
+export function decodeAfterWrite<T>(write: string, decode: () => T): T {
+  try {
+    return decode();
+  } catch (thrown) {
+    if (!(thrown instanceof CoordinationError)) throw thrown;
+    const message = `${write} was applied, but ${thrown.message}`;
+    throw new CoordinationError(thrown.code, message, { maybeApplied: true, cause: thrown.cause });
+  }
+}
+
 function badValue(what: string, cause: unknown): CoordinationError {
   const [why = ''] = asError(cause).message.split('\n');
   return new CoordinationError('COORDINATION_BAD_VALUE', `${what}: ${why}`, { cause });

@@ -11,7 +11,7 @@ import {
   type ChannelStreamListener,
 } from '../client/channel.js';
 import { aborted, ClientError, unreachable } from '../client/errors.js';
-import { type Clock, SystemClock } from '../lib/clock.js';
+import { type Clock, SystemClock, withoutPauses } from '../lib/clock.js';
 import { type Bounded, Deadlines } from '../lib/deadlines.js';
 import { onAbort } from '../lib/on-abort.js';
 import { SeededMap } from '../lib/seeded-map.js';
@@ -71,7 +71,7 @@ export class LinkChannel implements Channel {
     private readonly options: LinkChannelOptions,
   ) {
     this.endpoint = options.endpoint;
-    this.#calls = new Deadlines(options.clock);
+    this.#calls = new Deadlines(withoutPauses(options.clock));
   }
 
   get isConnected(): boolean {
@@ -137,7 +137,7 @@ class OpenCall implements ChannelStream, Bounded {
     request: Uint8Array | undefined,
   ) {
     this.isUnary = request !== undefined;
-    this.deadline = clock.now() + timeoutMs;
+    this.deadline = calls.clock.now() + timeoutMs;
     const head = {
       kind: this.isUnary ? 'unary' : 'stream',
       path,

@@ -1,6 +1,7 @@
 import os from 'node:os';
 import { performance } from 'node:perf_hooks';
 import { onAbort } from './on-abort.js';
+import { measureRunningMs } from './pauses.js';
 
 /** The program's source of time. It is monotonic: changes of the wall clock do not affect it. */
 export interface Clock {
@@ -19,6 +20,31 @@ export interface Clock {
    * @internal
    */
   busyMs?(): number;
+  /**
+   * Like `now`, but does not advance while this thread is paused.
+   *
+   * @internal
+   */
+  runningMs?(): number;
+}
+
+export interface TimeoutClock extends Clock {
+  /** Grows by the duration of each pause. Only differences between readings have a meaning. */
+  pausedMs(): number;
+}
+
+/**
+ * Returns the clock for a client's timeouts, which do not count the client's own pauses. Its sleeps
+ * do count them, so check `now()` after a sleep. Never use this clock for the TTL of a lease.
+ */
+export function withoutPauses(clock: Clock): TimeoutClock {
+  const now = () => clock.runningMs?.() ?? clock.now();
+  return {
+    now,
+    pausedMs: () => clock.now() - now(),
+    sleep: (ms, signal) => clock.sleep(ms, signal),
+    defer: (task) => clock.defer(task),
+  };
 }
 
 /** The longest timer delay. Node's timers fire at once if the delay is longer. */
@@ -54,6 +80,10 @@ export class SystemClock implements Clock {
 
   busyMs(): number {
     return performance.eventLoopUtilization().active;
+  }
+
+  runningMs(): number {
+    return measureRunningMs();
   }
 }
 

@@ -25,7 +25,7 @@ export class Deadlines<T extends Bounded = Bounded> {
   #sleeping: AbortController | null = null;
   #isIdleCheckDue = false;
 
-  constructor(private readonly clock: Clock) {}
+  constructor(readonly clock: Clock) {}
 
   get pending(): readonly T[] {
     return [...this.#pending.values()];
@@ -69,8 +69,9 @@ export class Deadlines<T extends Bounded = Bounded> {
     this.#endSleep();
     const sleeping = new AbortController();
     this.#sleeping = sleeping;
-    this.#wakeAt = wakeAt;
-    await this.clock.sleep(Math.min(wakeAt - this.clock.now(), LONGEST_SLEEP_MS), sleeping.signal);
+    const now = this.clock.now();
+    this.#wakeAt = Math.min(wakeAt, now + LONGEST_SLEEP_MS);
+    await this.clock.sleep(Math.min(wakeAt - now, LONGEST_SLEEP_MS), sleeping.signal);
     if (this.#sleeping === sleeping) this.#wake();
   }
 

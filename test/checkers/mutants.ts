@@ -15,6 +15,7 @@ const LONG_TESTS = [
   'test/client/repetition.slow.test.ts',
   'test/coordination/once.slow.test.ts',
   'test/coordination/remote.slow.test.ts',
+  'test/coordination/troubles/',
 ];
 const FIRST_TIMEOUT_MS = 1_800_000;
 /** How often a test file is tried if its results disagree. */
@@ -156,7 +157,9 @@ async function forEach<T>(items: T[], concurrency: number, use: (item: T) => Pro
 /** Prints which mutants the tests detect. A survivor is no failure, because it may be harmless. */
 export async function checkMutants(options: Options, folder: string): Promise<void> {
   const tests = filesIn(options.tests, '.test.ts')
-    .filter((path) => options.tests.includes(path) || !LONG_TESTS.includes(path))
+    .filter(
+      (path) => options.tests.includes(path) || !LONG_TESTS.some((long) => path.startsWith(long)),
+    )
     .map((path) => new TestFile(path, folder));
   const stryker = await installStryker();
   const all: Mutant[] = [];

@@ -1,23 +1,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { settle } from '../manual-clock.js';
-import { codeOf, leadOnce, watched, world } from './support.js';
+import { codeOf, watched, world } from './support.js';
 
 /* How calls end if the cluster does not answer, and when the coordinator is closed. */
-
-test('a write whose response is lost reports maybeApplied and is not repeated', async () => {
-  const { cluster, join } = await world();
-  const { coordinator, channel } = join();
-  channel.fate = () => 'lost';
-  await assert.rejects(coordinator.put('k', 'v'), {
-    code: 'CLIENT_UNAVAILABLE',
-    maybeApplied: true,
-  });
-  channel.fate = (method) => (method === 'Txn' ? 'lost' : 'done');
-  const changed = coordinator.update('k', (old) => `${old}!`);
-  await assert.rejects(changed, { maybeApplied: true });
-  assert.equal(await cluster.valueOf('k'), 'v!');
-});
 
 test('calls without an answer end at their timeouts, with maybeApplied only for writes', async () => {
   const { clock, join } = await world();
@@ -43,23 +29,6 @@ test('calls without an answer end at their timeouts, with maybeApplied only for 
     [codeOf(read.error), (read.error as { retryable: boolean }).retryable],
     ['CLIENT_TIMEOUT', true],
   );
-});
-
-test('a write that is pending when the coordinator closes reports maybeApplied', async () => {
-  const { join } = await world();
-  const { coordinator, channel } = join();
-  channel.fate = () => 'stuck';
-  const { signal } = new AbortController();
-  const writes = [coordinator.put('k', 'v'), coordinator.put('k', 'v', { signal })].map(watched);
-  const read = watched(coordinator.get('k'));
-  await settle();
-  await coordinator.close();
-  for (const { error } of writes) {
-    assert.equal(codeOf(error), 'COORDINATION_CLOSED');
-    assert.equal((error as { maybeApplied: boolean }).maybeApplied, true);
-  }
-  assert.equal(codeOf(read.error), 'COORDINATION_CLOSED');
-  assert.equal((read.error as { maybeApplied: boolean }).maybeApplied, false);
 });
 
 test('an incomplete list throws when its coordinator is closed', async () => {
@@ -116,22 +85,6 @@ test('rejects arguments that contradict each other, and leases that are lost', a
   const lost = { code: 'COORDINATION_LEASE_LOST' };
   await assert.rejects(coordinator.put('k', 'v', { lease }), lost);
   await assert.rejects(coordinator.txn({ then: [{ put: 'k', value: 'v', lease }] }), lost);
-});
-
-test('completed calls leave no timer, watch or key', async () => {
-  const { clock, cluster, join } = await world();
-  const { coordinator, channel } = join();
-  const { signal } = new AbortController();
-  await coordinator.withLock('l', () => Promise.resolve(), { signal });
-  await leadOnce(coordinator, 'e', () => Promise.resolve());
-  for await (const event of coordinator.watch('w', { signal })) if (event.type === 'synced') break;
-  await (await coordinator.mirror('m', { signal })).close();
-  await (await coordinator.register('r', 'v', { ttlMs: 5_000, signal })).close();
-  await clock.run(500);
-  assert.deepEqual([channel.watches.size, clock.sleepers], [0, 0]);
-  assert.deepEqual(await cluster.keys(), []);
-  await coordinator.close();
-  assert.equal(cluster.leases.size, 0);
 });
 
 test('the stack trace of an error contains the calling function of the application', async () => {

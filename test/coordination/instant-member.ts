@@ -30,6 +30,7 @@ export class InstantMember {
     random: this.#random,
   });
   #member!: Member;
+  #backup: InstantDisk | undefined;
 
   constructor(clock: ManualClock) {
     let lastStepMs = clock.now();
@@ -54,10 +55,25 @@ export class InstantMember {
 
   /** Replaces the member with one that starts from its backup. */
   async restore(t: TestContext, bumpRevision: number): Promise<void> {
-    const disk = new InstantDisk(this.#random);
-    await restoreBackup(t, this.#member, disk, bumpRevision);
+    await this.backUp(t, bumpRevision);
+    await this.rollBack();
+  }
+
+  async backUp(t: TestContext, bumpRevision = 0): Promise<void> {
+    this.#backup = new InstantDisk(this.#random);
+    await restoreBackup(t, this.#member, this.#backup, bumpRevision);
+  }
+
+  /** Replaces the member with one that starts from the result of `backUp`. */
+  rollBack(): Promise<void> {
     this.#link.disconnect();
-    await this.start(disk);
+    return this.start(this.#backup);
+  }
+
+  /** Replaces the member with an empty one that has the same IDs. */
+  createAnew(): Promise<void> {
+    this.#link.disconnect();
+    return this.start();
   }
 
   connect(): LinkChannel {

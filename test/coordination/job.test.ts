@@ -428,3 +428,15 @@ test('runs the first tick after a restore, and lists 100 of those before', async
   const [line] = log.with('gave up a tick');
   assert.match(String(line?.err), /to 1970-01-01T01:59:59.000Z, of which .* only the first 100/);
 });
+
+test('a success that is recorded after an outage does not replace a later one', async () => {
+  const { clock, start } = await replicas();
+  const { channel } = start((): unknown => (channel.fate = () => 'noLeader'));
+  await clock.run(MINUTE_MS);
+  const { job } = start();
+  await clock.run(2 * MINUTE_MS);
+  assert.deepEqual((await job.status()).lastSuccess?.tick, minute(3));
+  channel.fate = () => 'done';
+  await clock.run(MINUTE_MS / 2);
+  assert.deepEqual((await job.status()).lastSuccess?.tick, minute(3));
+});

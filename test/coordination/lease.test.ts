@@ -62,19 +62,6 @@ test('a put that fails does not revoke the lease that it was given', async () =>
   assert.deepEqual([lease.signal.aborted, await cluster.keys()], [false, ['k']]);
 });
 
-test('a lease survives a time without a leader', async () => {
-  const { clock, join } = await world();
-  const { coordinator, channel } = join();
-  const lease = await leaseOf(coordinator, 10_000);
-  for (let outage = 0; outage < 10; outage++) {
-    channel.fate = () => 'noLeader';
-    await clock.run(5_000);
-    channel.fate = () => 'done';
-    await clock.run(3_000);
-  }
-  assert.equal(lease.signal.aborted, false);
-});
-
 test('the first check after a pause reports the lost lease, but not after a short pause', async () => {
   const { clock, join } = await world();
   const lease = await leaseOf(join().coordinator, 10_000);

@@ -82,12 +82,12 @@ test('waitMs 0 makes one attempt and leaves no key behind', async () => {
   assert.ok(await other.lock('jobs', { waitMs: 0 }));
 });
 
-test('waiting for a lock includes times without a cluster, beyond the default timeout', async () => {
+test('waitMs includes times without a cluster, beyond the default timeout', async () => {
   for (const failing of ['LeaseGrant', 'Txn']) {
     const { clock, join } = await world();
     const { coordinator, channel } = join();
     channel.fate = (request) => (request === failing ? 'noLeader' : 'done');
-    const waiting = watched(coordinator.lock('jobs'));
+    const waiting = watched(coordinator.lock('jobs', { waitMs: Infinity }));
     await clock.run(60_000);
     assert.equal(waiting.isPending, true, String(waiting.error));
     channel.fate = () => 'done';
@@ -133,13 +133,13 @@ test('finds its key again if the response to its creation was lost', async () =>
   assert.deepEqual(await cluster.keys(), keysOf(seen.value));
 });
 
-test('a lock is lost when another client deletes its key, even before the key is watched', async () => {
-  const { clock, cluster, join } = await world();
+test('a lock is lost at once when another client deletes its key', async () => {
+  const { cluster, join } = await world();
   const { coordinator } = join();
   const lock = await coordinator.lock('jobs');
   assert.equal(lock.signal.aborted, false);
   await cluster.client.del(lock.key);
-  await clock.run(100);
+  await settle();
   assert.equal(codeOf(lock.signal.reason), 'COORDINATION_LEASE_LOST');
   await lock.release();
   await settle();

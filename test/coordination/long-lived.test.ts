@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import { json, type WatchEvent } from '../../src/coordination/index.js';
 import type { LeaderTerm } from '../../src/coordination/recipes/election.js';
 import { settle } from '../manual-clock.js';
-import { codeOf, watched, world } from './support.js';
+import { codeOf, world } from './support.js';
 
 /*
  * Recipes that run until they are stopped: elections, registrations and mirrors. The tests advance
@@ -61,39 +61,6 @@ test('a paused leader detects the lost leadership at the first check', async () 
   await assert.rejects(term?.proclaim('still here?') ?? Promise.resolve(), {
     code: 'COORDINATION_LEASE_LOST',
   });
-});
-
-test('a campaign continues while the cluster is unavailable', async () => {
-  const { clock, join } = await world();
-  const { coordinator, channel } = join();
-  channel.fate = () => 'noLeader';
-  let isLeading = false;
-  coordinator.lead('e', async () => {
-    isLeading = true;
-  });
-  await clock.run(60_000);
-  channel.fate = () => 'done';
-  await clock.run(2_000);
-  assert.equal(isLeading, true);
-});
-
-test('registers a key again after the cluster was unavailable', async () => {
-  const { clock, cluster, join } = await world();
-  const { coordinator, channel } = join();
-  const registration = await coordinator.register('here', 'v', { ttlMs: 5_000 });
-  channel.fate = () => 'noLeader';
-  await clock.run(20_000);
-  assert.deepEqual(await cluster.keys(), []);
-  const updated = watched(registration.update('w', { timeoutMs: 500 }));
-  await clock.run(501);
-  assert.equal(codeOf(updated.error), 'CLIENT_UNAVAILABLE');
-  channel.fate = () => 'done';
-  await clock.run(3_000);
-  assert.deepEqual(await cluster.keys(), ['here']);
-  assert.equal(await cluster.valueOf('here'), 'w');
-  assert.equal(registration.signal.aborted, false);
-  await registration.close();
-  assert.deepEqual(await cluster.keys(), []);
 });
 
 test('a registration does not overwrite the value of another client', async () => {

@@ -360,7 +360,8 @@ class ItemOwner {
     this.wake();
     for (;;) {
       // Wait until `#keys`, the local copy of the keys, shows the writes of the previous round.
-      await this.#keys.waitFor(revision, { signal, timeoutMs: Infinity });
+      // The wait has a limit, because a store that was rolled back may never reach the revision.
+      await this.#keys.waitFor(revision, { signal, timeoutMs: this.lease.ttlMs });
       while (!this.#hasChanged && !signal.aborted) await this.#changed.wait();
       await context.clock.sleep(ROUND_DELAY_MS, signal);
       this.lease.throwIfLost();

@@ -1,10 +1,8 @@
-import { unlessAborted } from '../../client/errors.js';
 import { checkCall } from '../arguments.js';
 import { type Codec, text } from '../codecs.js';
 import type { Context } from '../context.js';
 import { KeyStore } from '../kv.js';
 import type { Call } from '../types.js';
-import { Wait } from './watch.js';
 
 /** A codec that stores safe integers as decimal text. */
 const DECIMAL: Codec<number> = {
@@ -55,31 +53,6 @@ export class Counter {
    */
   async add(amount = 1, call: Call = {}): Promise<number> {
     checkCall('add', { amount }, call);
-    // Run additions one at a time. If n compare-and-swap operations run concurrently, only one
-    // succeeds and the others must retry. So n concurrent additions would need about n² requests.
-    const { additions, prefix } = this.#store.context;
-    const id = prefix + this.#key;
-    const earlier = additions.get(id);
-    const adding = this.#addAfter(earlier, amount, call);
-    const ended = Promise.allSettled([earlier, adding]).then(() => {
-      if (additions.get(id) === ended) additions.delete(id);
-    });
-    additions.set(id, ended);
-    return (await adding).value;
-  }
-
-  async #addAfter(earlier: Promise<void> | undefined, amount: number, call: Call) {
-    const { context } = this.#store;
-    const { signal, timeoutMs: waitMs = context.defaultTimeoutMs() } = call;
-    const wait = new Wait(
-      context,
-      { signal, waitMs },
-      `earlier additions to ${this.#key} did not finish`,
-    );
-    if (earlier) await wait.forOthers((operation) => unlessAborted(earlier, operation.signal));
-    return this.#store.update(this.#key, (old = 0) => old + amount, {
-      signal,
-      timeoutMs: wait.leftMs,
-    });
+    return (await this.#store.update(this.#key, (old = 0) => old + amount, call)).value;
   }
 }

@@ -1,4 +1,6 @@
+import { isDeepStrictEqual } from 'node:util';
 import { opPut } from '../../client/messages.js';
+import type { KeyValue } from '../../client/types.js';
 import { asError } from '../../lib/errors.js';
 import { onAbort } from '../../lib/on-abort.js';
 import { is, type Rules } from '../../lib/options.js';
@@ -6,6 +8,7 @@ import { checkCall } from '../arguments.js';
 import type { CloseOptions } from '../closing.js';
 import { type Context, iterate, run, untilClosed } from '../context.js';
 import { leaseLost } from '../errors.js';
+import { outlastRefusals } from '../retry.js';
 import type { Call, Cancellable } from '../types.js';
 import { ifCreatedAt } from '../values.js';
 import { acquire, exclusiveLock, type Lock } from './lock.js';
@@ -71,7 +74,7 @@ class CandidateRunner extends Participant {
     const { value = '', ttlMs } = options;
     const wanted = { ...exclusiveLock(name), value };
     this.repeat(async ({ signal }) => {
-      const lock = await acquire(this.context, wanted, { ttlMs, signal });
+      const lock = await acquire(this.context, wanted, { ttlMs, signal, timeoutMs: Infinity });
       // Releasing the lock also ends the term.
       await this.#lead(lock, value).finally(() => lock.release());
     });
@@ -178,18 +181,16 @@ export function leader(
   const candidates = candidateKeys(name);
   const newCandidate = newKeyFilter(candidates);
   return iterate(context, options, async function* (operation) {
-    /**
-     * The mod revision that the leader's key had at the last yield. It is 0 before the first yield,
-     * and undefined if the last yield reported that there is no leader.
-     */
-    let yielded: number | undefined = 0;
+    /** The leader's key at the last yield, or null before the first yield. */
+    let yielded: KeyValue | undefined | null = null;
+    const read = () => readOldest(context.client, candidates, 1, operation.series);
     for (;;) {
-      const { header, kvs } = await readOldest(context.client, candidates, 1, operation.request);
+      const { header, kvs } = await outlastRefusals(operation, read);
       const [first] = kvs;
-      if (yielded !== first?.modRevision) {
+      if (!isDeepStrictEqual(yielded, first)) {
         yield first && { value: first.value.toString(), token: first.createRevision };
       }
-      yielded = first?.modRevision;
+      yielded = first;
       // If there is a leader, wait until its key changes or is deleted. Otherwise wait for a new
       // candidate.
       await untilEvent(operation, header.revision + 1, first ? { key: first.key } : newCandidate);

@@ -148,7 +148,7 @@ export class Attempt {
       // every replica that runs it loses its lease. Ignoring such a success would make one replica
       // after another repeat the tick.
       deletions.push(opDelete(recordKey), opDelete(tickKey(keys.failed, tick)));
-      puts = [putSuccess(keys, outcome)];
+      puts = [putSuccess(keys, outcome, this.fields)];
     } else {
       const text = shortText(error.message);
       const isHandedOver = error === job.closed.reason;

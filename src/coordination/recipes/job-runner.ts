@@ -4,7 +4,7 @@ import type { Txn } from '../../client/types.js';
 import { backoffMs } from '../../lib/backoff.js';
 import { formatPaddedId } from '../../lib/ids.js';
 import { toDate } from '../../lib/this-process.js';
-import { type Context, type Operation, runUntil, setTimer } from '../context.js';
+import { type Context, type Operation, runUntil } from '../context.js';
 import { CoordinationError } from '../errors.js';
 import { Lease } from '../lease.js';
 import { isModifiedAt, type Operations, prefixRange } from '../values.js';
@@ -37,7 +37,7 @@ import {
   type Stored,
   tickKey,
 } from './job-state.js';
-import { untilEvent } from './watch.js';
+import { untilEvent, untilEventWithin } from './watch.js';
 import { callBack, Participant } from './work.js';
 
 const MAX_BACKOFF_MS = 10 * 60_000;
@@ -148,17 +148,16 @@ export class JobRunner extends Participant {
 
   /** Stops the attempts whose run keys are gone, and closes the job if it was removed. */
   async #stopWhatIsGone(operation: Operation, state: JobState): Promise<void> {
-    const { context, keys } = this;
+    const { keys } = this;
     for (const attempt of this.#attempts) {
       const token = state.runs.get(attempt.tick)?.createRevision;
       if (token !== attempt.fields.token) attempt.onKeyDeleted();
     }
     if (state.cursor !== undefined || this.#lastCursor?.clusterId !== state.clusterId) return;
     // A restore or a mistake can also delete the keys, and the job must then continue.
-    const late = new AbortController();
-    const cancelTimer = setTimer(context, REMOVAL_LOOKUP_MS, () => late.abort(null));
-    const filter = { key: keys.removed, wake: late.signal };
-    if (await untilEvent(operation, this.#lastRevision + 1, filter).finally(cancelTimer)) {
+    if (
+      await untilEventWithin(operation, REMOVAL_LOOKUP_MS, this.#lastRevision + 1, keys.removed)
+    ) {
       this.#warn({}, 'a job has stopped, because another replica has removed it');
       void this.close();
     }

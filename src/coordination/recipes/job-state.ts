@@ -5,7 +5,7 @@ import type { CallOptions, KeyValue } from '../../client/types.js';
 import { formatPaddedId } from '../../lib/ids.js';
 import { is, type Rule } from '../../lib/options.js';
 import { toDate } from '../../lib/this-process.js';
-import { decodeValue } from '../values.js';
+import { decodeValue, isCreatedAt } from '../values.js';
 import { RESERVED, RUN_KEYS } from './own-keys.js';
 
 /*
@@ -184,13 +184,21 @@ export function putRecord(prefix: string, tick: number, record: TickRecord) {
 /**
  * Records a success, unless a later tick has succeeded. A stored tick in the future comes from a
  * wrong clock, and is replaced. The values begin with the tick, so the cluster can compare them.
+ * @param run the attempt's run key. If it is gone, this write may be long after `endedAt`
  */
-export function putSuccess({ lastSuccess: key, cursor }: JobKeys, { tick, ...rest }: TickStatus) {
-  const isLater = [
-    compare(key, 'value', '>', JSON.stringify({ tick })),
-    compare(key, 'value', '<', JSON.stringify({ tick: rest.endedAt })),
-  ];
-  const put = opTxn({ compare: isLater, failure: [opPut(key, JSON.stringify({ tick, ...rest }))] });
+export function putSuccess(
+  { lastSuccess: key, cursor }: JobKeys,
+  { tick, ...rest }: TickStatus,
+  run: { readonly key: string; readonly token: number },
+) {
+  const write = [opPut(key, JSON.stringify({ tick, ...rest }))];
+  const isAfter = (time?: Date) => compare(key, 'value', '>', JSON.stringify({ tick: time }));
+  const isInFuture = [isAfter(rest.endedAt), isCreatedAt(run.key, run.token)];
+  const put = opTxn({
+    compare: [isAfter(tick)],
+    success: [opTxn({ compare: isInFuture, success: write })],
+    failure: write,
+  });
   return opTxn({ compare: [exists(cursor)], success: [put] });
 }
 

@@ -1,14 +1,16 @@
 import { hasReason } from '../../client/errors.js';
-import { opDelete } from '../../client/messages.js';
+import { opDelete, opGet } from '../../client/messages.js';
 import type { Bytes, KeyValue, Txn } from '../../client/types.js';
 import { onAbort } from '../../lib/on-abort.js';
 import { is, type Rules } from '../../lib/options.js';
 import { CALL, checkCall } from '../arguments.js';
-import { type Context, type Operation, runUntil, untilClosed } from '../context.js';
+import { type Context, type Operation, runUntil, setCoarseTimer, untilClosed } from '../context.js';
 import { CoordinationError, hasCode, hasWaitedTooLong, leaseLost } from '../errors.js';
 import { Lease } from '../lease.js';
+import { outlastRefusals } from '../retry.js';
 import type { Call, Holder } from '../types.js';
 import { ifCreatedAt } from '../values.js';
+import { Wait } from '../wait.js';
 import { labelKey, putLabel, readHolder, rethrowWithHolder, withLabel } from './holder.js';
 import {
   enqueue,
@@ -29,7 +31,7 @@ import {
   readOldest,
   scanOldest,
 } from './own-keys.js';
-import { untilEvent, Wait } from './watch.js';
+import { untilEvent } from './watch.js';
 import { supervise } from './work.js';
 
 /*
@@ -50,8 +52,8 @@ export interface TryLockOptions extends Call {
 }
 
 /**
- * The options of {@link Coordinator.lock}. `timeoutMs` limits the time to create the lock's key,
- * and `waitMs` limits the wait for the lock.
+ * The options of {@link Coordinator.lock}. `timeoutMs` limits the wait for the cluster, and
+ * `waitMs` limits the wait for other clients. If you pass only `waitMs`, it applies to both.
  */
 export interface LockOptions extends TryLockOptions {
   /**
@@ -71,8 +73,8 @@ const LOCK: Rules<LockOptions> = { waitMs: is.number, ...TRY_LOCK };
 const GO_TIME = /^\d{19}$/;
 
 /**
- * The key of a lock is watched only after this time, so that a short lock needs no watch. The watch
- * also reports a deletion that has happened before it began.
+ * Unless the application uses the lock's signal, the key of a lock is watched only after this time,
+ * so that a short lock needs no watch. The watch also reports an earlier deletion.
  */
 const WATCH_DELAY_MS = 100;
 
@@ -86,6 +88,8 @@ interface Wanted {
   readonly blockers: OwnKeys;
   /** The client owns the lock when fewer than `permits` older keys remain. */
   readonly permits: number;
+  /** Whether any number of such clients can own the lock together. */
+  readonly isShared?: boolean;
   /** Whether the lock protects work that ends by itself, which `close()` gives time to finish. */
   readonly isFinite?: boolean;
 }
@@ -118,8 +122,15 @@ export class Lock implements AsyncDisposable {
    * @internal
    */
   readonly ownLease: Lease;
-  readonly #release: () => Promise<void>;
+  readonly #release: Queued['release'];
   readonly #stop = new AbortController();
+  /**
+   * The same as `signal`, for code that need not learn of a deleted key at once.
+   * @internal
+   */
+  readonly passiveSignal: AbortSignal = this.#stop.signal;
+  /** Undefined once it has been called. */
+  #startWatch: (() => void) | undefined;
 
   /**
    * @param position this client's key, and a revision at which the key was read. The read must have
@@ -131,7 +142,7 @@ export class Lock implements AsyncDisposable {
     { name, isFinite }: Pick<Wanted, 'name' | 'isFinite'>,
     lease: Lease,
     position: Pick<QueuePosition, 'key' | 'createRevision' | 'revision'>,
-    release = () => lease.close(),
+    release: Queued['release'] = () => lease.close().then(() => false),
   ) {
     this.name = name;
     this.key = position.key.toString();
@@ -142,19 +153,18 @@ export class Lock implements AsyncDisposable {
     const stop = () => this.#stop.abort(closing.begun.reason);
     const cancelGrace = closing.afterGrace(stop);
     const removeListener = isFinite ? undefined : onAbort(closing.interrupted, stop);
+    this.#startWatch = () => {
+      this.#startWatch = undefined;
+      context.clock.defer(() => void this.#watchKey(context, position.revision));
+    };
+    const cancelTimer = setCoarseTimer(context, WATCH_DELAY_MS, () => this.#startWatch?.());
     onAbort(lease.signal, () => {
+      cancelTimer();
       cancelGrace();
       removeListener?.();
       this.#stop.abort(lease.signal.reason);
     });
     closing.waitFor({ name: context.prefix + name, isFinite }, lease.signal);
-    this.#watchKey(context, position.revision).catch((thrown: unknown) => {
-      // The lock counts as lost if its key cannot be watched, unless the coordinator is closed. A
-      // closed coordinator ends the watch on purpose and revokes the lease itself.
-      if (!closing.ended.aborted) {
-        lease.lose(`key ${this.key} cannot be watched (${String(thrown)})`);
-      }
-    });
   }
 
   /** The lease of `key`. Other keys with this lease are deleted when the lock ends. */
@@ -172,7 +182,8 @@ export class Lock implements AsyncDisposable {
     // Read the lease's signal for its side effect: the getter checks whether the lease's deadline
     // has passed, and if so, `#stop` is aborted.
     void this.ownLease.signal;
-    return this.#stop.signal;
+    this.#startWatch?.();
+    return this.passiveSignal;
   }
 
   /**
@@ -187,8 +198,18 @@ export class Lock implements AsyncDisposable {
    * Releases the lock. Takes at most two seconds and never rejects. If the release fails, the lock
    * becomes free after its TTL. Can be called twice.
    */
-  release(): Promise<void> {
-    return this.#release();
+  async release(): Promise<void> {
+    await this.#release();
+  }
+
+  /**
+   * Releases the lock, and returns the reason if it had been lost before.
+   * @internal
+   */
+  async releaseAndCheck(): Promise<unknown> {
+    const loss: unknown = this.ownLease.signal.reason;
+    const wasDeleted = await this.#release();
+    return loss ?? (wasDeleted ? leaseLost(`key ${this.key} was deleted`) : undefined);
   }
 
   /** Calls {@link Lock.release}. */
@@ -199,16 +220,23 @@ export class Lock implements AsyncDisposable {
   /** Watches the lock's key, and marks the lock as lost if another client deletes the key. */
   async #watchKey(context: Context, seenAt: number): Promise<void> {
     const { key, ownLease: lease } = this;
-    await context.clock.sleep(WATCH_DELAY_MS, lease.signal);
     if (lease.signal.aborted) return;
-    await runUntil(untilClosed(context), [lease.signal], async (operation) => {
-      while (!(await untilEvent(operation, seenAt + 1, { key, noPut: true }))) {
-        const { kv, revision } = await operation.get(key);
-        if (kv?.createRevision !== this.token) break;
-        seenAt = revision;
+    try {
+      await runUntil(untilClosed(context), [lease.signal], async (operation) => {
+        while (!(await untilEvent(operation, seenAt + 1, { key, noPut: true }))) {
+          const { kv, revision } = await outlastRefusals(operation, () => operation.get(key));
+          if (kv?.createRevision !== this.token) break;
+          seenAt = revision;
+        }
+      });
+      lease.lose(`key ${key} was deleted`);
+    } catch (thrown) {
+      // The lock counts as lost if its key cannot be watched, unless the coordinator is closed. A
+      // closed coordinator ends the watch on purpose and revokes the lease itself.
+      if (!context.closing.ended.aborted) {
+        lease.lose(`key ${key} cannot be watched (${String(thrown)})`);
       }
-    });
-    lease.lose(`key ${key} was deleted`);
+    }
   }
 }
 
@@ -256,13 +284,13 @@ export async function withLock<R>(
     const result = await supervise(
       context,
       { kind: 'lock', name: context.prefix + name, token: held.token },
-      { stop: held.signal },
+      { stop: held.passiveSignal },
       () => work(held),
     );
-    const lost = held.ownLease.signal;
-    if (!lost.aborted) return result;
+    const loss = await held.releaseAndCheck();
+    if (loss === undefined) return result;
     const message = `the work is done, but lock ${name} was lost while the work was running`;
-    const details = { maybeApplied: true, cause: lost.reason as unknown };
+    const details = { maybeApplied: true, cause: loss };
     throw new CoordinationError('COORDINATION_LEASE_LOST', message, details);
   } finally {
     await held.release();
@@ -317,7 +345,13 @@ export class ReadWriteLock {
   #acquire(mode: string, blockers: OwnKeys, options?: LockOptions): Promise<Lock> {
     const { context, name } = this;
     const queue = `${name}/${mode}`;
-    const wanted = { ...exclusiveLock(name), queue, value: READ_WRITE_LOCK_VALUE, blockers };
+    const wanted = {
+      ...exclusiveLock(name),
+      queue,
+      value: READ_WRITE_LOCK_VALUE,
+      blockers,
+      isShared: mode === 'read',
+    };
     return lock(context, mode, wanted, options);
   }
 }
@@ -346,7 +380,7 @@ export function anyLockKeys(name: string): OwnKeys {
 
 /** Returns the holder of the lock, which is the client that created the oldest of `keys`. */
 export async function lockHolder(operation: Operation, keys: OwnKeys): Promise<Holder | undefined> {
-  const [owner] = (await readOldest(operation.context.client, keys, 1, operation.request)).kvs;
+  const [owner] = (await readOldest(operation.context.client, keys, 1, operation.series)).kvs;
   if (owner === undefined) return undefined;
   return readHolder(operation, owner.key.toString('utf8', 0, owner.key.lastIndexOf('/')), owner);
 }
@@ -356,13 +390,24 @@ export async function lockHolder(operation: Operation, keys: OwnKeys): Promise<H
  * the lease is lost during the wait, this function starts again at the end of the queue. If the
  * lock cannot be acquired, this function deletes the key.
  */
-export async function acquire(
+export function acquire(
   context: Context,
   wanted: Wanted,
   options: LockOptions = {},
 ): Promise<Lock> {
-  const { name } = wanted;
+  const { name, permits, isShared } = wanted;
   const wait = new Wait(context, options, `${name} was not free`);
+  return wait.inTurn(`lock ${context.prefix}${name}`, isShared ? Infinity : permits, () =>
+    contend(context, wait, wanted, options),
+  );
+}
+
+async function contend(
+  context: Context,
+  wait: Wait,
+  wanted: Wanted,
+  options: LockOptions,
+): Promise<Lock> {
   for (;;) {
     let queued: Queued | undefined;
     try {
@@ -393,8 +438,8 @@ export async function acquire(
 interface Queued {
   readonly lease: Lease;
   readonly position: QueuePosition;
-  /** Deletes the key and its label. */
-  readonly release: () => Promise<void>;
+  /** Deletes the key and its label. Resolves to true if the key turned out to be gone already. */
+  readonly release: () => Promise<boolean>;
 }
 
 function queueRules({ queue, blockers, permits }: Wanted): QueueRules {
@@ -416,8 +461,20 @@ async function joinQueue(operation: Operation, wanted: Wanted, ttlMs?: number): 
       const { key, createRevision } = position;
       const deleteLabel = label.length > 0 ? [opDelete(labelKey(queue, leaseId))] : [];
       const deletion = ifCreatedAt(key, createRevision, opDelete(key), ...deleteLabel);
-      const release = () =>
-        lease.release(async (call) => (await context.client.txn(deletion, call)).succeeded);
+      const release = async (): Promise<boolean> => {
+        let wasDeleted = false;
+        await lease.release(async (call) => {
+          // The application's keys on the lease must not outlast the lock's key. So in that case
+          // only check the key, and let the revocation delete all keys together.
+          const txn = lease.mayHaveOtherKeys
+            ? ifCreatedAt(key, createRevision, opGet(key))
+            : deletion;
+          wasDeleted = !(await context.client.txn(txn, call)).succeeded;
+          return !wasDeleted;
+        });
+        if (wasDeleted) lease.reportLoss(leaseLost(`key ${key.toString()} was deleted`));
+        return wasDeleted;
+      };
       return { lease, position, release };
     });
   } catch (thrown) {
@@ -439,7 +496,10 @@ async function waitInQueue(
   if (position.isOwner) return position;
   const { key, createRevision } = position;
   const revision = await wait.forOthers(
-    (operation) => waitForOwnership(queueStore(operation, wanted), queueRules(wanted), position),
+    (operation) =>
+      outlastRefusals(operation, () =>
+        waitForOwnership(queueStore(operation, wanted), queueRules(wanted), position),
+      ),
     signal,
   );
   if (revision === null) throw leaseLost(`key ${key.toString()} was deleted`);
@@ -456,10 +516,10 @@ function queueStore(operation: Operation, { blockers, permits }: Wanted): QueueS
   const { client } = operation.context;
   return {
     isUpToDate: false, // requests may go to any member
-    txn: (txn) => operation.repeatableTxn(txn),
+    txn: (txn) => client.txn(txn, operation.harmless), // `joinQueue` sends the only write
     async blockers(found, createRevision) {
       if (found.length < permits) {
-        return (await ownAmong(client, blockers, found, operation.request)).reverse();
+        return (await ownAmong(client, blockers, found, operation.series)).reverse();
       }
       // If the lock has one permit, it is enough to know the key directly ahead of the client's
       // key. If the lock has several permits, all older keys must be read, because the deletion of
@@ -467,7 +527,7 @@ function queueStore(operation: Operation, { blockers, permits }: Wanted): QueueS
       if (permits === 1 && found.every((kv) => isOwn(blockers, kv))) return found;
       // This scan may see a later revision than the one at which `found` was read. That is safe,
       // because older keys can disappear in the meantime, but none can be added.
-      const { kvs } = await scanOldest(client, blockers, Infinity, operation.request);
+      const { kvs } = await scanOldest(client, blockers, Infinity, operation.series);
       return kvs.filter((kv) => kv.createRevision < createRevision).reverse();
     },
     async untilDeleted(range, startRevision, isLast) {

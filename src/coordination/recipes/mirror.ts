@@ -1,10 +1,11 @@
+import { isDeepStrictEqual } from 'node:util';
 import type { KeyValue, Watcher, WatchResponse } from '../../client/types.js';
 import { backoffMs } from '../../lib/backoff.js';
 import { Condition } from '../../lib/condition.js';
 import { is, rule, type Rules } from '../../lib/options.js';
 import { CALL, checkCall } from '../arguments.js';
 import { type Context, type Operation, run, runUntil } from '../context.js';
-import { closed, CoordinationError, timedOut } from '../errors.js';
+import { closed, CoordinationError, hasCode, timedOut } from '../errors.js';
 import type { Call, Entry, Key } from '../types.js';
 import { type Decoder, type KeySelector, keyText, prefixRange, toEntry } from '../values.js';
 import { type ChangeEvent, changes, type DeleteEvent, type PutEvent, toPut } from './watch.js';
@@ -135,7 +136,12 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
     this.#confirmedAt = context.clock.now();
     this.#following = runUntil(context, [this.signal], (operation) =>
       this.#follow(operation),
-    ).catch((thrown: unknown) => this.#over.abort(thrown));
+    ).catch((err: unknown) => {
+      // Before the first snapshot, the call of `mirror` receives the error.
+      const isUnexpected = this.#revision > 0 && !hasCode(err, 'COORDINATION_CLOSED');
+      if (isUnexpected) logger.error({ ...subject, err }, 'a mirror has ended');
+      this.#over.abort(err);
+    });
     if (staleAfterMs < Infinity) void this.#checkRepeatedly(onStale);
   }
 
@@ -326,7 +332,13 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
     };
     // Learns the latest revision with a linearizable read, and waits until the map has it.
     const catchUp = async (operation: Operation): Promise<void> => {
+      const [reached, watcher] = [this.#revision, this.#watcher];
       const { revision } = await operation.get(this.#range.key, { countOnly: true });
+      if (revision < reached) {
+        // A proxy can hide from the watch that the store was replaced.
+        watcher?.close();
+        throw new Error(`the store is back at revision ${revision}`);
+      }
       await this.waitFor(revision, { timeoutMs: operation.leftMs });
     };
     while (!signal.aborted) {
@@ -356,7 +368,8 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
       if (!after.entries.has(key)) events.push({ type: 'delete', key, revision, previous });
     }
     for (const [key, entry] of after.entries) {
-      if (before.entries.get(key)?.revision !== entry.revision) events.push(toPut(entry));
+      // A store that was replaced can have another value at the same revision.
+      if (!isDeepStrictEqual(before.entries.get(key), entry)) events.push(toPut(entry));
     }
     this.#content = after;
     this.#incoming = null;

@@ -5,15 +5,18 @@ import { asError } from '../../lib/errors.js';
 import { onAbort } from '../../lib/on-abort.js';
 import { is, rule, type Rules } from '../../lib/options.js';
 import { checkCall } from '../arguments.js';
-import { type Context, type Operation, type RecordLease, run, untilClosed } from '../context.js';
+import { type Context, type Operation, run, type SharedLease, untilClosed } from '../context.js';
 import { CoordinationError } from '../errors.js';
-import { Lease, revoke, toTtlSeconds } from '../lease.js';
+import { DEFAULT_TTL_MS, Lease } from '../lease.js';
+import { outlastRefusals } from '../retry.js';
+import { attachTo, obtainSharedLease, remainingMs, renewSharedLease } from '../shared-leases.js';
 import type { Call, Holder } from '../types.js';
 import { isCreatedAt, isModifiedAt } from '../values.js';
+import { WAIT, Wait } from '../wait.js';
 import { putLabel, readHolder, readIfPermitted, rethrowWithHolder, withLabel } from './holder.js';
 import { Lock } from './lock.js';
 import { DONE } from './own-keys.js';
-import { WAIT, Wait } from './watch.js';
+import { untilEventWithin } from './watch.js';
 import { type Claim, createClaim, supervise } from './work.js';
 
 /*
@@ -24,29 +27,13 @@ import { type Claim, createClaim, supervise } from './work.js';
  *
  * While its value is `running`, the key is called the claim, and is attached to the lease of the
  * client that runs the work. Once its value is `done`, the key is called the record. By default
- * it has no lease. With `keepMs`, a coordinator attaches its records to a shared lease, and renews
- * that lease for each new record. After a limited time, called the sharing period, the coordinator
- * switches to a new lease.
+ * it has no lease. With `keepMs`, it is attached to a shared lease (see shared-leases.ts).
  */
 
 const RUNNING = 'running';
 /** The maximum lease TTL in etcd. */
 const MAX_KEEP_MS = 9e12;
-/**
- * New records may be attached to a shared lease during this fraction of its TTL (the sharing
- * period). The same fraction limits how far the TTL of a shared lease may exceed a record's
- * `keepMs`.
- */
-const SHARING_FRACTION = 0.05;
-/**
- * The maximum number of records that share a lease. The limit exists because an expiring lease
- * deletes all its keys at once, which delays other requests.
- */
-const MAX_RECORDS_PER_LEASE = 5_000;
-/**
- * How long to wait before trying again when the cluster has refused to store a record or to grant
- * the record's lease.
- */
+/** How long to wait before trying again when the cluster has refused the record's lease. */
 const RETRY_DELAY_MS = 1_000;
 
 /** The options of {@link Coordinator.once}. `signal` has no effect after the work has begun. */
@@ -139,35 +126,77 @@ export async function claimHolder(operation: Operation, key: string): Promise<Ho
 interface Claimed {
   readonly lock: Lock;
   /** Undefined if the record does not expire. */
-  recordLease: RecordLease | undefined;
+  recordLease: SharedLease | undefined;
 }
 
 /** Waits until this client has claimed the work. Returns null if the work is already done. */
-function claimUnlessDone(
+async function claimUnlessDone(
   context: Context,
   key: string,
   keepMs: number,
   options: OnceOptions,
 ): Promise<Claimed | null> {
   const wait = new Wait(context, options, `another client has not finished the work for ${key}`);
-  return wait.untilFound({ key }, async (operation) => {
+  const { ttlMs = DEFAULT_TTL_MS } = options;
+  const name = `once ${context.prefix}${key}`;
+  if (context.queues.has(name)) {
+    // Calls for work that is done do not compete, so they need not wait for their turn.
+    const { kv } = await wait.request((operation) => operation.get(key));
+    if (kv !== undefined && isDone(kv) && (kv.lease === 0n || keepMs < Infinity)) return null;
+  }
+  return wait.inTurn(name, 1, async () => {
     for (;;) {
-      const { kv, revision } = await operation.get(key);
-      if (kv !== undefined) {
-        if (!isDone(kv)) return { nothingAt: revision };
-        if (keepMs === Infinity && kv.lease !== 0n) await removeExpiry(operation, kv);
-        return { found: null };
-      }
-      const recordLease = keepMs < Infinity ? chooseRecordLease(context, keepMs) : undefined;
-      if (recordLease) await renewOrGrant(operation, recordLease);
-      const lease = await Lease.grant(operation, options.ttlMs, key);
-      let lock: Lock | undefined;
-      try {
-        lock = await tryToClaim(operation, key, lease).catch(ignoreReason('LEASE_NOT_FOUND'));
-      } finally {
-        if (lock === undefined) void lease.close();
-      }
-      if (lock !== undefined) return { found: { lock, recordLease } };
+      const result = await wait.request((operation) => readOrClaim(operation, key, keepMs, ttlMs));
+      if (result === null || 'lock' in result) return result;
+      await waitForOtherClient(wait, key, result.runningAt, ttlMs);
+    }
+  });
+}
+
+/** Returns null if the work is done, or the revision at which another client was running it. */
+async function readOrClaim(
+  operation: Operation,
+  key: string,
+  keepMs: number,
+  ttlMs: number,
+): Promise<Claimed | { readonly runningAt: number } | null> {
+  for (;;) {
+    const { kv, revision } = await operation.get(key);
+    if (kv !== undefined) {
+      if (!isDone(kv)) return { runningAt: revision };
+      if (keepMs === Infinity && kv.lease !== 0n) await removeExpiry(operation, kv);
+      return null;
+    }
+    const recordLease =
+      keepMs < Infinity
+        ? await obtainSharedLease(operation, { key, ttlMs: keepMs, method: 'once' })
+        : undefined;
+    const lease = await Lease.grant(operation, ttlMs, key);
+    let lock: Lock | undefined;
+    try {
+      lock = await tryToClaim(operation, key, lease).catch(ignoreReason('LEASE_NOT_FOUND'));
+    } finally {
+      if (lock === undefined) void lease.close();
+    }
+    if (lock !== undefined) return { lock, recordLease };
+  }
+}
+
+/**
+ * Waits until the key may have changed since `revision`. Like the wait for a lock, this also ends
+ * when the cluster has been unavailable for about `ttlMs`, so that the call can time out.
+ */
+function waitForOtherClient(wait: Wait, key: string, revision: number, ttlMs: number) {
+  return wait.forOthers(async (operation) => {
+    const { context, signal } = operation;
+    const read = (check: Operation) => outlastRefusals(check, () => check.get(key));
+    const call = { signal, timeoutMs: ttlMs / 2 };
+    for (let seenAt = revision; ;) {
+      if (await untilEventWithin(operation, ttlMs / 2, seenAt + 1, key)) return;
+      // If this read fails, the caller's next one reports the error.
+      const current = await run(context, call, read).catch(() => undefined);
+      if (current?.kv?.value.toString() !== RUNNING) return;
+      seenAt = current.revision;
     }
   });
 }
@@ -215,70 +244,28 @@ async function tryToClaim(
 }
 
 /**
- * Picks the lease for a record. The client chooses the lease ID, so that concurrent calls can share
- * a lease that is not granted yet.
- */
-function chooseRecordLease(context: Context, keepMs: number): RecordLease {
-  const { clock, closing, random, recordLeases } = context;
-  const ttlSeconds = toTtlSeconds(keepMs);
-  const now = clock.now();
-  for (const lease of recordLeases) {
-    const excess = lease.ttlSeconds / ttlSeconds - 1;
-    if (lease.sharedUntil <= now || lease.uses >= MAX_RECORDS_PER_LEASE) {
-      recordLeases.delete(lease);
-      closing.open.delete(lease);
-    } else if (excess >= 0 && excess <= SHARING_FRACTION) {
-      lease.uses++;
-      return lease;
-    }
-  }
-  const randomBits = () => BigInt(random.below(2 ** 31));
-  const lease: RecordLease = {
-    id: (1n << 62n) | (randomBits() << 31n) | randomBits(),
-    ttlSeconds,
-    sharedUntil: now + ttlSeconds * 1_000 * SHARING_FRACTION,
-    uses: 1,
-    close() {
-      closing.open.delete(lease);
-      return revoke(context, lease.id);
-    },
-  };
-  recordLeases.add(lease);
-  closing.open.add(lease);
-  return lease;
-}
-
-async function renewOrGrant(operation: Operation, { id, ttlSeconds }: RecordLease): Promise<void> {
-  const { client } = operation.context;
-  const renewed = await client
-    .leaseKeepAlive(id, operation.request)
-    .catch(ignoreReason('LEASE_NOT_FOUND'));
-  if (renewed !== undefined && renewed.TTL > 0) return;
-  await client.leaseGrant(ttlSeconds, id, operation.repeatable).catch(ignoreReason('LEASE_EXISTS'));
-}
-
-/**
  * Keeps a shared lease ready while the work runs, so that the `done` record can be attached to it.
- * When the lease's sharing period ends, this function switches to a newer shared lease. Renewing
+ * When the lease no longer covers `keepMs`, this function switches to a newer one. Renewing
  * the old one would delay the expiry of the records that are already attached to it.
  */
 async function keepRecordLease(context: Context, claimed: Claimed, keepMs: number): Promise<void> {
   const { clock } = context;
   const { signal } = claimed.lock.ownLease;
-  const secure = (lease: RecordLease) =>
-    run(context, { signal }, (operation) => renewOrGrant(operation, lease));
+  const { key } = claimed.lock;
   while (claimed.recordLease) {
-    const sharedMs = claimed.recordLease.sharedUntil - clock.now();
+    const sharedMs = remainingMs(context, claimed.recordLease) - keepMs;
     await clock.sleep(Math.max(sharedMs, RETRY_DELAY_MS), signal);
     if (signal.aborted) return;
-    const current = chooseRecordLease(context, keepMs);
+    const previous = claimed.recordLease;
     try {
-      await secure(current);
-      claimed.recordLease = current;
+      claimed.recordLease = await run(context, { signal }, (operation) =>
+        obtainSharedLease(operation, { key, ttlMs: keepMs, method: 'once' }),
+      );
     } catch {
       // Keep using the previous lease, and try to renew it. If that fails too, ignore the error:
       // `recordAsDone` makes another attempt later and reports any failure.
-      await secure(claimed.recordLease).catch(() => undefined);
+      const renew = (operation: Operation) => renewSharedLease(operation, previous);
+      await run(context, { signal }, renew).catch(() => undefined);
     }
   }
 }
@@ -286,7 +273,7 @@ async function keepRecordLease(context: Context, claimed: Claimed, keepMs: numbe
 /**
  * Marks the work as done by replacing the claim with the record. If the cluster is unavailable or
  * out of space, this function keeps trying, because giving up would make a waiting client repeat
- * the work.
+ * the work. Only a limit that the caller has set ends the attempts.
  *
  * @returns whether the claim still existed when the record was written. If it did, no other client
  *   can have begun the work.
@@ -296,19 +283,17 @@ async function recordAsDone(
   { lock: { key, token }, recordLease }: Claimed,
   options: OnceOptions,
 ): Promise<boolean> {
-  const { waitMs = Infinity } = options;
-  const timeoutMs = Math.max(options.timeoutMs ?? context.defaultTimeoutMs(), waitMs);
+  const { waitMs = Infinity, timeoutMs = Math.max(context.defaultTimeoutMs(), waitMs) } = options;
   const record = [opPut(key, DONE, { lease: recordLease?.id ?? 0n })];
   // Overwriting the claim does not change the key's create revision, so the comparison has the same
   // result if the request is repeated.
   const txn = { compare: [isCreatedAt(key, token)], success: record, failure: record };
   const write = (operation: Operation) =>
-    operation.retryOn('NO_SPACE', RETRY_DELAY_MS, async () => {
-      if (recordLease) {
-        await renewOrGrant(operation, recordLease);
-        context.closing.open.delete(recordLease);
-      }
-      return (await operation.urgentTxn(txn)).succeeded;
+    outlastRefusals(operation, async () => {
+      const send = async () => (await operation.urgentTxn(txn)).succeeded;
+      if (recordLease === undefined) return send();
+      await renewSharedLease(operation, recordLease);
+      return attachTo(recordLease, send);
     });
   try {
     return await run(untilClosed(context), { timeoutMs }, write);

@@ -1,20 +1,18 @@
-import { ClientError, ignoreReason } from '../../client/errors.js';
-import { opPut } from '../../client/messages.js';
-import type { Bytes } from '../../client/types.js';
+import { hasReason, ignoreReason } from '../../client/errors.js';
+import { opGet, opPut, rangeResult } from '../../client/messages.js';
+import { toBuffer } from '../../client/ranges.js';
+import type { Bytes, KeyValue } from '../../client/types.js';
+import { LimitedLog } from '../../lib/logger.js';
 import { is, type Rules } from '../../lib/options.js';
 import { CALL, checkCall } from '../arguments.js';
-import { type Context, type Operation, run, runUntil } from '../context.js';
-import { closed, CoordinationError } from '../errors.js';
+import { type Context, type Operation, runUntil } from '../context.js';
+import { closed, CoordinationError, mayBeApplied } from '../errors.js';
 import { Lease } from '../lease.js';
+import { REFUSAL_BACKOFF, retry } from '../retry.js';
 import type { Call, Key } from '../types.js';
 import { type Encoder, encodeValue, isModifiedAt, keyText } from '../values.js';
+import { runSerially } from '../wait.js';
 import { untilEvent } from './watch.js';
-
-/**
- * The delay between retries of `update` after the lease is lost. The update can succeed only when
- * the key has been registered again with a new lease.
- */
-const RETRY_DELAY_MS = 100;
 
 /** The options of {@link Coordinator.register}. */
 export interface RegisterOptions extends Call {
@@ -36,7 +34,7 @@ export async function register<T>(
 ): Promise<Registration<T>> {
   checkCall('register', { key }, options, REGISTER);
   const bytes = encodeValue(key, value, codec);
-  return run(context, options, async (operation) => {
+  return runSerially(context, key, options, async (operation) => {
     const lease = await Lease.grant(operation, options.ttlMs, keyText(key));
     try {
       // The put is unconditional, because the latest registration wins.
@@ -120,22 +118,18 @@ export class Registration<in T = string> implements AsyncDisposable {
    */
   async update(value: T, call: Call = {}): Promise<void> {
     checkCall('update', {}, call);
-    const before = this.#bytes;
-    // Remember the new value before writing it, so that it is used if the key must be registered
-    // again later. If the update fails, `#bytes` is reset to the old value only if the cluster has
-    // definitely rejected the write.
-    this.#bytes = encodeValue(this.key, value, this.#codec);
+    const bytes = encodeValue(this.key, value, this.#codec);
     // If the lease is lost, `#keepRegistered` registers the key again with a new lease.
     const put = (operation: Operation) =>
-      operation.retryOn('LEASE_NOT_FOUND', RETRY_DELAY_MS, () => this.#putIfOwn(operation));
-    try {
-      await run(this.#context, call, put, this.signal);
-    } catch (thrown) {
-      if (thrown instanceof ClientError && thrown.code === 'CLIENT_REJECTED') {
-        this.#bytes = before;
-      }
-      throw thrown;
-    }
+      retry(
+        operation,
+        REFUSAL_BACKOFF,
+        () => this.#putIfOwn(operation, bytes),
+        (thrown, delayMs) => {
+          if (!hasReason(thrown, 'LEASE_NOT_FOUND') || operation.leftMs <= delayMs) throw thrown;
+        },
+      );
+    await runSerially(this.#context, this.#rawKey, call, put, this.signal);
   }
 
   /** Deletes the key, unless another client has overwritten it. Takes at most two seconds. */
@@ -152,30 +146,48 @@ export class Registration<in T = string> implements AsyncDisposable {
   /**
    * Writes the key if it is absent or still belongs to this registration. Otherwise rejects with
    * COORDINATION_CONFLICT.
+   *
+   * @param newBytes the new value. Without it, the key is written only if it is not as it should be
+   * @returns a revision at which the key was registered
    */
-  async #putIfOwn(operation: Operation): Promise<void> {
+  async #putIfOwn(operation: Operation, newBytes?: Bytes): Promise<number> {
     const key = this.#rawKey;
     const lease = this.#lease;
     for (;;) {
-      const { kv } = await operation.get(key);
+      const { kv, revision } = await operation.get(key);
       if (kv !== undefined && kv.modRevision > this.#revision && !this.#ownLeases.has(kv.lease)) {
         const message = `another client has written key ${this.key}`;
-        this.#over.abort(new CoordinationError('COORDINATION_CONFLICT', message));
+        const err = new CoordinationError('COORDINATION_CONFLICT', message);
+        this.#context.logger.warn({ ...this.#subject, err }, 'a registration has ended');
+        this.#over.abort(err);
         throw this.signal.reason;
       }
+      // A newer value on one of the own leases comes from an `update` whose response is missing.
+      const isNewer = kv !== undefined && kv.modRevision > this.#revision;
+      const bytes = newBytes ?? (isNewer ? kv.value : this.#bytes);
+      if (newBytes === undefined && hasValue(kv, lease, bytes)) return revision;
       try {
-        const { succeeded, header } = await operation.repeatableTxn({
+        const { succeeded, header, responses } = await operation.repeatableTxn({
           compare: [isModifiedAt(key, kv?.modRevision)],
-          success: [opPut(key, this.#bytes, { lease: lease.leaseId })],
+          success: [opPut(key, bytes, { lease: lease.leaseId })],
+          failure: [opGet(key)],
         });
-        if (!succeeded) continue;
+        // The comparison is also false if the client has repeated a request that was applied.
+        const [found] = rangeResult(responses[0]);
+        if (!succeeded && !hasValue(found, lease, bytes)) continue;
+        this.#bytes = newBytes ?? this.#bytes;
         this.#revision = header.revision;
-        return;
+        return header.revision;
       } catch (thrown) {
+        if (newBytes !== undefined && mayBeApplied(thrown)) this.#bytes = newBytes;
         lease.loseIfNotFound(thrown);
         throw thrown;
       }
     }
+  }
+
+  get #subject() {
+    return { registration: this.#context.prefix + this.key };
   }
 
   /**
@@ -183,19 +195,43 @@ export class Registration<in T = string> implements AsyncDisposable {
    * client overwrites the key.
    */
   async #keepRegistered(operation: Operation): Promise<never> {
-    for (;;) {
-      const old = this.#lease;
-      await untilEvent(operation, this.#revision + 1, {
-        key: this.#rawKey,
-        isWanted: ({ type, kv }) => type === 'delete' || !this.#ownLeases.has(kv.lease),
-        wake: old.signal,
-      });
-      if (old.signal.aborted) {
-        this.#lease = await Lease.grant(operation, old.ttlMs, this.key);
-        this.#ownLeases.add(this.#lease.leaseId);
-      }
-      await this.#putIfOwn(operation).catch(ignoreReason('LEASE_NOT_FOUND'));
-      if (old !== this.#lease) void old.close();
-    }
+    const { logger, clock } = this.#context;
+    const log = new LimitedLog(logger, () => clock.now());
+    /** A revision at which the key was registered, or undefined if the key must be checked. */
+    let seenAt: number | undefined = this.#revision;
+    const round = async (): Promise<void> => {
+      if (seenAt !== undefined) await this.#untilDisturbed(operation, seenAt);
+      seenAt = await this.#registerAgain(operation);
+    };
+    const report = (err: unknown): void => {
+      operation.signal.throwIfAborted();
+      seenAt = undefined;
+      log.warn('failure', { ...this.#subject, err }, 'a registration cannot continue for now');
+    };
+    for (;;) await retry(operation, REFUSAL_BACKOFF, round, report);
   }
+
+  async #untilDisturbed(operation: Operation, seenAt: number): Promise<void> {
+    await untilEvent(operation, seenAt + 1, {
+      key: this.#rawKey,
+      isWanted: ({ type, kv }) => type === 'delete' || !this.#ownLeases.has(kv.lease),
+      wake: this.#lease.signal,
+    });
+  }
+
+  /** Returns a revision at which the key was registered, or undefined if the lease is gone. */
+  async #registerAgain(operation: Operation): Promise<number | undefined> {
+    const old = this.#lease;
+    if (old.signal.aborted) {
+      this.#lease = await Lease.grant(operation, old.ttlMs, this.key);
+      this.#ownLeases.add(this.#lease.leaseId);
+    }
+    const revision = await this.#putIfOwn(operation).catch(ignoreReason('LEASE_NOT_FOUND'));
+    if (old !== this.#lease) void old.close();
+    return revision;
+  }
+}
+
+function hasValue(kv: KeyValue | undefined, { leaseId }: Lease, bytes: Bytes): boolean {
+  return kv?.lease === leaseId && kv.value.equals(toBuffer(bytes));
 }

@@ -1,5 +1,5 @@
-import { ClientError, hasReason } from '../../client/errors.js';
-import { pagesOf } from '../../client/ranges.js';
+import { type ClientError, hasReason } from '../../client/errors.js';
+import { pagesOf, type RangeReader } from '../../client/ranges.js';
 import type {
   KeyValue,
   KeyValueEvent,
@@ -9,11 +9,12 @@ import type {
 } from '../../client/types.js';
 import { onAbort } from '../../lib/on-abort.js';
 import { is, rule, type Rules } from '../../lib/options.js';
-import { CALL, checkArgument, checkOptions, keyOr } from '../arguments.js';
-import { type Context, iterate, type Operation, run, setTimer, type Task } from '../context.js';
-import { timedOut } from '../errors.js';
-import type { Call, Cancellable, Entry, Key } from '../types.js';
-import { type Decoder, type KeySelector, prefixRange, toEntry } from '../values.js';
+import { checkArgument, checkOptions, keyOr } from '../arguments.js';
+import { type Context, iterate, type Operation, runUntil, setTimer } from '../context.js';
+import { outlastRefusals } from '../retry.js';
+import type { Cancellable, Entry, Key } from '../types.js';
+import { type Decoder, type KeySelector, keyText, prefixRange, toEntry } from '../values.js';
+import { SeenHistory } from './history.js';
 import { isOwn, type OwnKeys } from './own-keys.js';
 
 /** Pass this to {@link Coordinator.watch} instead of a prefix to watch a single key. */
@@ -80,13 +81,13 @@ export interface SyncEvent {
    * `synced`: the watch has returned everything up to `revision`. This event follows each snapshot,
    * and is the first event of a watch with `from: 'now'`.
    *
-   * `resync`: revisions were compacted before the watch received them. Discard your state: a
-   * snapshot follows, then `synced`.
+   * `resync`: revisions were compacted before the watch received them, or the store was replaced.
+   * Discard your state: a snapshot follows, then `synced`.
    */
   readonly type: 'synced' | 'resync';
   /**
    * For `synced`, the revision that the watch has reached. For `resync`, the oldest revision that
-   * the cluster still has, or 0 if the compaction interrupted the reading of a snapshot.
+   * the cluster still has, or 0 if that revision is not known.
    */
   readonly revision: number;
 }
@@ -139,45 +140,73 @@ type Step =
 interface ChangesOptions {
   readonly from: 'now' | 'snapshot' | number;
   readonly prevKv?: boolean;
-  /** Called whenever `changes` opens a watch: at the start, and again after each `resync`. */
+  /** Called whenever `changes` opens a watch. Closing that watch causes a `resync`. */
   readonly onWatcher?: (watcher: Watcher) => void;
 }
 
 /**
  * Watches a range of keys until `operation` is aborted, and then throws the abort reason. If
- * revisions were compacted before the watch received them, this function yields a `resync` event,
- * followed by a new snapshot.
+ * revisions were compacted before the watch received them, or if the store was replaced, this
+ * function yields a `resync` event, followed by a new snapshot.
  */
 export async function* changes(
   operation: Operation,
-  { key, rangeEnd }: KeySelector,
+  range: KeySelector,
+  options: ChangesOptions,
+): AsyncIterable<Step> {
+  const { logger, prefix } = operation.context;
+  for (let { from } = options; ; from = 'snapshot') {
+    try {
+      yield* untilReplaced(operation, range, { ...options, from });
+      operation.signal.throwIfAborted();
+      const fields = { watch: prefix + keyText(range.key) };
+      logger.warn(fields, 'the store was replaced or rolled back, so a watch starts again');
+      yield { type: 'resync', revision: 0 };
+    } catch (thrown) {
+      if (!hasReason(thrown, 'COMPACTED', 'FUTURE_REVISION')) throw thrown;
+      yield { type: 'resync', revision: (thrown as ClientError).compactRevision };
+    }
+  }
+}
+
+/** Ends when the store lacks what was yielded so far, or when the watcher is closed. */
+async function* untilReplaced(
+  operation: Operation,
+  range: KeySelector,
   { from, prevKv = false, onWatcher }: ChangesOptions,
 ): AsyncIterable<Step> {
   const { client } = operation.context;
   const { signal } = operation;
-  for (let start = from; ; start = 'snapshot') {
-    try {
-      let startRevision = typeof start === 'number' ? start : 0;
-      if (start === 'snapshot') {
-        for await (const { header, kvs } of pagesOf(client, key, { rangeEnd }, operation.request)) {
-          startRevision ||= header.revision + 1;
-          yield { type: 'page', kvs };
-        }
-        yield { type: 'synced', revision: startRevision - 1 };
-      }
-      const watcher = client.watch(key, {
-        rangeEnd,
-        startRevision,
-        prevKv,
-        signal,
-      });
-      onWatcher?.(watcher);
-      if (startRevision === 0) yield { type: 'synced', revision: await watcher.created };
-      for await (const response of watcher) yield { type: 'changes', response };
-      throw signal.reason;
-    } catch (thrown) {
-      if (!(thrown instanceof ClientError) || thrown.reason !== 'COMPACTED') throw thrown;
-      yield { type: 'resync', revision: thrown.compactRevision };
+  const { key, rangeEnd } = range;
+  const seen = new SeenHistory(range, 0, from === 'snapshot');
+  let startRevision = typeof from === 'number' ? from : 0;
+  if (from === 'snapshot') {
+    const reader: RangeReader = {
+      get: (...request) => outlastRefusals(operation, () => client.get(...request)),
+    };
+    for await (const { header, kvs } of pagesOf(reader, key, { rangeEnd }, operation.series)) {
+      seen.addPage(header, kvs);
+      yield { type: 'page', kvs };
+    }
+    startRevision = seen.revision + 1;
+    yield { type: 'synced', revision: seen.revision };
+  }
+  const reports = { progressNotify: true, reportsCreation: true };
+  const watcher = client.watch(key, { rangeEnd, startRevision, prevKv, signal, ...reports });
+  onWatcher?.(watcher);
+  for await (const response of watcher) {
+    if (response.creation === undefined) {
+      seen.addChanges(response);
+      yield { type: 'changes', response };
+    } else if (await seen.isLost(operation, response)) {
+      return;
+    } else if (response.creation === 'first' && from !== 'snapshot') {
+      const { revision } = response.header;
+      // The caller may have asked for a revision that does not exist yet.
+      seen.revision = startRevision === 0 ? revision : Math.min(startRevision - 1, revision);
+      if (startRevision === 0) yield { type: 'synced', revision };
+      // A sample stays valid only if the watch receives all later changes.
+      if (seen.revision > 0 && startRevision <= revision + 1) await seen.readSample(operation);
     }
   }
 }
@@ -191,6 +220,8 @@ interface EventFilter extends KeySelector, Pick<WatchRequestOptions, 'noPut' | '
   readonly isWanted?: (event: KeyValueEvent) => boolean;
   /** When this signal fires, the wait ends even though no event has arrived. */
   readonly wake?: AbortSignal;
+  /** If true, a reconnection ends the wait only if the store has lost revisions. */
+  readonly resumes?: boolean;
 }
 
 /** Returns a filter that matches when one of the recipe's own keys is written. */
@@ -200,22 +231,35 @@ export function newKeyFilter(keys: OwnKeys): EventFilter {
 
 /**
  * Waits for a matching event at `startRevision` or later, and returns true when one arrives.
- * Returns false if `startRevision` was compacted or the `wake` signal fired, in which case the
- * caller must read the keys again. Rejects with the operation's abort reason or with
- * CLIENT_REJECTED.
+ * Returns false if `startRevision` was compacted, the store may have been replaced, or the `wake`
+ * signal fired. The caller must then read the keys again. Rejects with the operation's abort reason
+ * or with CLIENT_REJECTED.
  */
 export async function untilEvent(
-  { context, signal }: Operation,
+  operation: Operation,
   startRevision: number,
-  { key, isWanted = () => true, wake, ...options }: EventFilter,
+  { key, isWanted = () => true, wake, resumes, ...options }: EventFilter,
 ): Promise<boolean> {
-  const watcher = context.client.watch(key, { ...options, startRevision, signal });
+  const { context, signal } = operation;
+  const seen = new SeenHistory({ key }, startRevision - 1);
+  const watcher = context.client.watch(key, {
+    ...options,
+    startRevision,
+    signal,
+    reportsCreation: true,
+  });
   const removeListener = wake && onAbort(wake, () => watcher.close());
   try {
-    for await (const { events } of watcher) if (events.some(isWanted)) return true;
+    for await (const response of watcher) {
+      if (response.events.some(isWanted)) return true;
+      if (response.creation === 'resumed' && !resumes) return false;
+      if (response.creation === undefined || !seen.isInDoubt(response)) continue;
+      const signals = wake ? [signal, wake] : [signal];
+      if (await runUntil(context, signals, (check) => seen.isLost(check, response))) return false;
+    }
   } catch (thrown) {
     if (hasReason(thrown, 'COMPACTED')) return false;
-    throw thrown;
+    if (!wake?.aborted) throw thrown;
   } finally {
     removeListener?.();
   }
@@ -223,68 +267,16 @@ export async function untilEvent(
   throw signal.reason;
 }
 
-/** The options of a call that waits for other clients. */
-interface WaitOptions extends Call {
-  /**
-   * How long to wait before failing with `COORDINATION_TIMEOUT`, in milliseconds. With 0, the call
-   * tries once. Default: no limit.
-   */
-  readonly waitMs?: number | undefined;
+/** Like `untilEvent` for one key, but also returns false after `ms`. */
+export function untilEventWithin(
+  operation: Operation,
+  ms: number,
+  startRevision: number,
+  key: string,
+): Promise<boolean> {
+  const late = new AbortController();
+  const cancelTimer = setTimer(operation.context, ms, () => late.abort(null));
+  return untilEvent(operation, startRevision, { key, wake: late.signal, resumes: true }).finally(
+    cancelTimer,
+  );
 }
-
-export const WAIT: Rules<WaitOptions> = { waitMs: is.number, ...CALL };
-
-/** The time limits of a call that waits for other clients. */
-export class Wait {
-  readonly #startedAt: number;
-
-  /**
-   * @param what the start of the error message that is used when `waitMs` has passed, such as
-   *   "invoices was not free"
-   */
-  constructor(
-    private readonly context: Context,
-    private readonly options: WaitOptions,
-    private readonly what: string,
-  ) {
-    this.#startedAt = context.clock.now();
-  }
-
-  get leftMs(): number {
-    return this.#startedAt + (this.options.waitMs ?? Infinity) - this.context.clock.now();
-  }
-
-  /**
-   * Runs `work`, a function that sends requests to the cluster. The timeout for these requests is
-   * `timeoutMs` or the remainder of `waitMs`, whichever is longer. A long `waitMs` therefore also
-   * lets the call outlast a loss of quorum.
-   */
-  request<T>(work: Task<T>, ...signals: AbortSignal[]): Promise<T> {
-    const { signal, timeoutMs = this.context.defaultTimeoutMs() } = this.options;
-    const call = { signal, timeoutMs: Math.max(timeoutMs, this.leftMs) };
-    return run(this.context, call, work, ...signals);
-  }
-
-  /** Runs `work`, which waits for other clients, and aborts it when `waitMs` has passed. */
-  async forOthers<T>(work: Task<T>, ...signals: AbortSignal[]): Promise<T> {
-    const { context, options, what } = this;
-    const error = () => timedOut(`${what} within ${options.waitMs} ms`);
-    if (this.leftMs <= 0) throw error();
-    const late = new AbortController();
-    const cancelTimer = setTimer(context, this.leftMs, () => late.abort(error()));
-    const call = { signal: options.signal, timeoutMs: Infinity };
-    return run(context, call, work, ...signals, late.signal).finally(cancelTimer);
-  }
-
-  /** Calls `read` until it finds something, and waits for an event between the calls. */
-  async untilFound<T>(filter: EventFilter, read: Task<ReadResult<T>>): Promise<T> {
-    for (;;) {
-      const result = await this.request(read);
-      if ('found' in result) return result.found;
-      await this.forOthers((operation) => untilEvent(operation, result.nothingAt + 1, filter));
-    }
-  }
-}
-
-/** Either the value that was found, or the revision at which nothing was found. */
-type ReadResult<T> = { readonly found: T } | { readonly nothingAt: number };

@@ -1,4 +1,3 @@
-import { backoffMs } from '../../lib/backoff.js';
 import { workChannel, type WorkMessage } from '../../lib/diagnostics.js';
 import { asError } from '../../lib/errors.js';
 import { onAbort } from '../../lib/on-abort.js';
@@ -6,6 +5,7 @@ import type { CloseOptions } from '../closing.js';
 import { type Context, runUntil, setTimer, type Task, untilClosed } from '../context.js';
 import { badArgument, CoordinationError } from '../errors.js';
 import type { Lease } from '../lease.js';
+import { retry } from '../retry.js';
 import { RESERVED } from './own-keys.js';
 
 /* Code shared by the recipes that call the application's functions. */
@@ -211,19 +211,13 @@ export abstract class Participant {
     attempt: () => unknown,
     onFailure = (error: Error) => this.onFailure(error),
   ): Promise<void> {
-    const { clock } = this.context;
-    let retries = 0;
-    while (!signal.aborted) {
-      const begunAt = clock.now();
-      try {
-        await attempt();
-        return;
-      } catch (thrown) {
-        if (!isAbort(thrown, signal)) onFailure(asError(thrown));
-      }
-      // Reset the backoff if the work ran for a long time before it failed.
-      if (clock.now() - begunAt > MAX_BACKOFF_MS) retries = 0;
-      if (!signal.aborted) await clock.sleep(backoffMs(BACKOFF, retries++), signal);
+    const report = (thrown: unknown): void => {
+      if (!isAbort(thrown, signal)) onFailure(asError(thrown));
+    };
+    try {
+      await retry({ context: this.context, signal }, BACKOFF, attempt, report);
+    } catch (thrown) {
+      if (!signal.aborted) throw thrown;
     }
   }
 }

@@ -1,0 +1,5 @@
+/* A tenth of the table in troubles/, with each row and each column. */
+import { testColumns } from './troubles/table.js';
+import { BROKEN_CONNECTIONS, EVENTS, OUTAGES, REFUSALS } from './troubles/troubles.js';
+
+testColumns({ ...OUTAGES, ...REFUSALS, ...EVENTS, ...BROKEN_CONNECTIONS }, 10);

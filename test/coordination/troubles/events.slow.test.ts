@@ -1,0 +1,4 @@
+import { testColumns } from './table.js';
+import { EVENTS } from './troubles.js';
+
+testColumns(EVENTS);

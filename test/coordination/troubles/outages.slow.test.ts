@@ -1,0 +1,4 @@
+import { testColumns } from './table.js';
+import { OUTAGES } from './troubles.js';
+
+testColumns(OUTAGES);

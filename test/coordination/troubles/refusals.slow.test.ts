@@ -1,0 +1,4 @@
+import { testColumns } from './table.js';
+import { REFUSALS } from './troubles.js';
+
+testColumns(REFUSALS);
