@@ -111,6 +111,8 @@ export function peersIn({ own }: MemberState, answers: readonly SurveyAnswer[]):
  * started in a cluster without a majority, and no process with its ID answers in the repaired one.
  */
 function isRolledBack(state: MemberState, found: Survey, repair: MemberAnswer): boolean {
+  // A clone can miss a survey, but its cluster still lists it at the clone's address.
+  if (hasMoved(state.own, repair.cluster.members)) return false;
   const hasClone = found.withOwnId
     .filter(hasCluster)
     .some(({ cluster }) => isSameCluster(repair.cluster, cluster));

@@ -165,6 +165,12 @@ test('a member yields to its own repair only if its disk must have been rolled b
   assert.equal(await outcome([successor], { hasHadLeader: true }), 'stays');
 });
 
+test('a member that starts before its peers stays while its repaired clone is silent', async () => {
+  const members = [record(1n, 'x'), record(8n, 'y'), record(9n, 'z')];
+  const successor = leader(8n, 'y', { ...repaired(1n, 'x').cluster, members });
+  assert.equal(await outcome([successor], { discovered: 'bcxyz' }), 'stays');
+});
+
 test('a member with authentication ignores a repair that was made with older users', async () => {
   const repairedAt = (version: number) => outcome([repaired(2n, 'b', version)], { authVersion: 7 });
   assert.equal(await repairedAt(6), 'stays');
