@@ -77,8 +77,12 @@ export class Program {
     }
   }
 
-  /** Like `exited`, but also waits for the processes that the command has left behind. */
-  async waitForAll(): Promise<number> {
+  /**
+   * Like `exited`, but also waits for the processes that the command has left behind.
+   *
+   * @param advice tells the user how to end a process that takes long
+   */
+  async waitForAll(advice = 'Ctrl-C sends it SIGTERM'): Promise<number> {
     const exitCode = await this.exited;
     for (let polls = 0; ; polls++) {
       // Look twice, because a process can fork and exit while the table is being read.
@@ -87,7 +91,7 @@ export class Program {
       if (this.#isKilled) this.kill('SIGKILL');
       if (polls === QUIET_POLLS) {
         this.#hasReportedWait = true;
-        note(`waiting for process ${remaining.pid} of the command; Ctrl-C sends it SIGTERM`);
+        note(`waiting for process ${remaining.pid} of the command; ${advice}`);
       }
       await sleep(POLL_MS);
     }

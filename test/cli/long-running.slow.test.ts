@@ -232,6 +232,23 @@ test('watch passes SIGTERM to its command, and waits for it', { skip }, async ()
   assert.equal(await watching.ended, 'SIGTERM');
 });
 
+for (const [kind, script, signal] of [
+  ['its command', 'exec WORK', 'SIGTERM'],
+  ['a child of its command', 'WORK; true', 'SIGINT'],
+] as const) {
+  test(`a second signal ends watch and kills ${kind}`, { skip }, async () => {
+    const line = `trap "" INT; ${script.replace('WORK', worker().line)}`;
+    await printed('put', 'watched', 'x');
+    const watching = start(['watch', 'watched', '--rev=1', '--', 'sh', '-c', line]);
+    await watching.said(/working/);
+    watching.signal('SIGTERM');
+    await watching.said(/got TERM/);
+    watching.signal(signal);
+    await until('no process has the output open', () => !watching.isRunning);
+    assert.equal(await watching.ended, signal);
+  });
+}
+
 test('put and txn prompt at a terminal', withTerminal, async () => {
   const terminal = inTerminal(`${RAFTKV} put typed && ${RAFTKV} txn`);
   await terminal.said(/Type the value.*Ctrl-D/);

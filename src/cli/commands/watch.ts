@@ -47,15 +47,26 @@ function formatEvents({ header, events }: WatchResponse, globals: Globals): Outp
 
 type Runner = (environment: Readonly<Record<string, string>>) => Promise<void>;
 
-/** Returns a function that runs the command. A signal ends the command first, and then raftkv. */
+/**
+ * Returns a function that runs the command. A signal ends the command first, and then raftkv. A
+ * second signal ends both at once, because the command may ignore the first.
+ */
 function commandRunner(command: readonly string[]): Runner {
   let program: Program | undefined;
-  const interrupted = interruption((signal) => (program ? program.forward(signal) : endBy(signal)));
+  let hasForwarded = false;
+  const interrupted = interruption((signal) => {
+    if (!program || hasForwarded) {
+      program?.kill('SIGKILL');
+      endBy(signal);
+    }
+    hasForwarded = true;
+    program.forward(signal);
+  });
   return async (environment) => {
     program = new Program(command, environment, 'ignore');
     const code = await program.exited;
     if (interrupted.aborted) {
-      await program.waitForAll();
+      await program.waitForAll('Ctrl-C kills it');
       endBy(interrupted.reason as NodeJS.Signals);
     }
     program = undefined;
@@ -92,7 +103,8 @@ export const watch = defineCommand({
     'Watches events on a key, a range [key, range_end) or a prefix. ' +
     'The watch continues when members fail. If you give a command, it runs for each event with ' +
     'the environment variables ETCD_WATCH_EVENT_TYPE, ETCD_WATCH_KEY, ETCD_WATCH_VALUE (quoted ' +
-    'like Go strings) and ETCD_WATCH_REVISION. The watch ends if the command fails.',
+    'like Go strings) and ETCD_WATCH_REVISION. The watch ends if the command fails. ' +
+    'A signal is passed to the command, and a second signal kills it.',
   flags: {
     prefix: toggle('watch all keys with the prefix <key>'),
     rev: integer('first revision to watch; 0 starts at the next revision', 0),
