@@ -1,6 +1,4 @@
-import { isDeepStrictEqual } from 'node:util';
 import { opPut } from '../../client/messages.js';
-import type { KeyValue } from '../../client/types.js';
 import { asError } from '../../lib/errors.js';
 import { onAbort } from '../../lib/on-abort.js';
 import { is, type Rules } from '../../lib/options.js';
@@ -181,16 +179,17 @@ export function leader(
   const candidates = candidateKeys(name);
   const newCandidate = newKeyFilter(candidates);
   return iterate(context, options, async function* (operation) {
-    /** The leader's key at the last yield, or null before the first yield. */
-    let yielded: KeyValue | undefined | null = null;
+    /** Identifies the last yield. A replaced store can have another value at the same revision. */
+    let yielded: string | undefined;
     const read = () => readOldest(context.client, candidates, 1, operation.series);
     for (;;) {
       const { header, kvs } = await outlastRefusals(operation, read);
       const [first] = kvs;
-      if (!isDeepStrictEqual(yielded, first)) {
+      const current = first ? `${first.modRevision} ${first.value.toString()}` : 'nobody';
+      if (yielded !== current) {
         yield first && { value: first.value.toString(), token: first.createRevision };
       }
-      yielded = first;
+      yielded = current;
       // If there is a leader, wait until its key changes or is deleted. Otherwise wait for a new
       // candidate.
       await untilEvent(operation, header.revision + 1, first ? { key: first.key } : newCandidate);

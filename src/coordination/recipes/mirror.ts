@@ -1,4 +1,3 @@
-import { isDeepStrictEqual } from 'node:util';
 import type { KeyValue, Watcher, WatchResponse } from '../../client/types.js';
 import { backoffMs } from '../../lib/backoff.js';
 import { Condition } from '../../lib/condition.js';
@@ -108,6 +107,8 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
   #content = new Content<T>();
   /** The snapshot that is being loaded. Once it is complete, it replaces `#content`. */
   #incoming: Content<T> | null = new Content();
+  /** Whether `#incoming` may come from another store, with other values at the same revisions. */
+  #mayBeReplaced = false;
   #revision = 0;
   #isComparing = false;
   /** The revision to which `#compare` has last advanced the map. */
@@ -289,6 +290,7 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
         this.#replace(step.revision);
       } else {
         this.#incoming = new Content();
+        this.#mayBeReplaced = step.revision === 0;
       }
       this.#changed.notifyAll();
     }
@@ -368,8 +370,9 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
       if (!after.entries.has(key)) events.push({ type: 'delete', key, revision, previous });
     }
     for (const [key, entry] of after.entries) {
-      // A store that was replaced can have another value at the same revision.
-      if (!isDeepStrictEqual(before.entries.get(key), entry)) events.push(toPut(entry));
+      if (this.#mayBeReplaced || before.entries.get(key)?.revision !== entry.revision) {
+        events.push(toPut(entry));
+      }
     }
     this.#content = after;
     this.#incoming = null;

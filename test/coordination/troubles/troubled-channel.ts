@@ -12,7 +12,7 @@ import { onAbort } from '../../../src/lib/on-abort.js';
 import { AuthService } from '../../../src/rpc/generated/etcdserverpb.js';
 import { EtcdError, Status } from '../../../src/rpc/status.js';
 
-export const RESET = new ChannelError(Status.UNAVAILABLE, 'Connection dropped');
+const RESET = new ChannelError(Status.UNAVAILABLE, 'Connection dropped');
 const CANCELLED = new ChannelError(Status.CANCELLED, 'cancelled');
 const TIMED_OUT = new ChannelError(Status.DEADLINE_EXCEEDED, 'timed out');
 const EXPIRED = new ChannelError(Status.UNAUTHENTICATED, EtcdError.invalidAuthToken);
