@@ -34,10 +34,15 @@ export async function withSharedLease<T>(
   write: (leaseId: bigint) => Promise<T>,
 ): Promise<T> {
   for (;;) {
-    const lease = await obtainSharedLease(operation, wanted);
+    const lease = chooseLease(operation.context, wanted);
     try {
-      return await attachTo(lease, () => write(lease.id));
+      // The write counts from here on, so that no other call revokes the lease meanwhile.
+      return await attachTo(lease, async () => {
+        await prepare(operation, lease, wanted.key);
+        return write(lease.id);
+      });
     } catch (thrown) {
+      if (lease.isGranted && lease.writes === 0) void lease.close();
       if (!(await isCausedByLease(operation, lease, thrown))) throw thrown;
       stopSharing(operation.context, lease);
     }
@@ -59,16 +64,20 @@ export async function obtainSharedLease(
   operation: Operation,
   wanted: ExpiringKey,
 ): Promise<SharedLease> {
-  const { context } = operation;
-  const lease = chooseLease(context, wanted);
-  lease.keys.add(context.prefix + keyText(wanted.key));
+  const lease = chooseLease(operation.context, wanted);
+  await prepare(operation, lease, wanted.key);
+  return lease;
+}
+
+/** Reserves a place for `key`, and grants the lease unless another call has done so. */
+async function prepare(operation: Operation, lease: SharedLease, key: Key): Promise<void> {
+  lease.keys.add(operation.context.prefix + keyText(key));
   if (lease.granting) await operation.waitFor(lease.granting, noAnswer);
-  if (lease.isGranted) return lease;
+  if (lease.isGranted) return;
   const granted = grant(operation, lease);
   const onEnd = () => (lease.granting = undefined);
   lease.granting = granted.then(onEnd, onEnd);
   await granted;
-  return lease;
 }
 
 /** Renews a lease, or grants it again. This delays the expiry of its other keys. */

@@ -289,3 +289,14 @@ test('calls that are refused after a pause do not use up the retry budget', asyn
   channel.intercept = () => undefined;
   await stage.run(puts);
 });
+
+test('a put that conflicts does not revoke a lease that another put is about to use', async () => {
+  const { clock, cluster, join } = await world();
+  const { coordinator } = join();
+  await coordinator.put('taken', '');
+  const put = (key: string) => coordinator.put(key, '', { ifAbsent: true, ttlMs: HOUR_MS });
+  await Promise.all([assert.rejects(put('taken')), put('free')]);
+  await assert.rejects(put('taken'));
+  await clock.run(1_000);
+  assert.deepEqual(await cluster.keys(), ['free', 'taken']);
+});

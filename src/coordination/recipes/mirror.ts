@@ -249,7 +249,8 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
     const wait = async (operation: Operation): Promise<void> => {
       for (let requests = 0; !isReached(); requests++) {
         if (operation.leftMs <= 0) {
-          throw timedOut(`the mirror has not reached revision ${revision} within ${timeoutMs} ms`);
+          const goal = revision === 0 ? 'loaded its keys' : `reached revision ${revision}`;
+          throw timedOut(`the mirror has not ${goal} within ${timeoutMs} ms`);
         }
         // If none of the watched keys changes, the map can learn the new revision only from a
         // progress notification.

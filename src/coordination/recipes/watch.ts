@@ -1,5 +1,5 @@
 import { type ClientError, hasReason } from '../../client/errors.js';
-import { pagesOf, type RangeReader } from '../../client/ranges.js';
+import { pagesOf, type RangeReader, ZERO_BYTE } from '../../client/ranges.js';
 import type {
   KeyValue,
   KeyValueEvent,
@@ -159,7 +159,7 @@ export async function* changes(
     try {
       yield* untilReplaced(operation, range, { ...options, from });
       operation.signal.throwIfAborted();
-      const fields = { watch: prefix + keyText(range.key) };
+      const fields = { watch: range.key === ZERO_BYTE ? prefix : prefix + keyText(range.key) };
       logger.warn(fields, 'the store was replaced or rolled back, so a watch starts again');
       yield { type: 'resync', revision: 0 };
     } catch (thrown) {
