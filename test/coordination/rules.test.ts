@@ -300,3 +300,32 @@ test('a put that conflicts does not revoke a lease that another put is about to 
   await clock.run(1_000);
   assert.deepEqual(await cluster.keys(), ['free', 'taken']);
 });
+
+test('once records its work although the lease for the record was revoked', async () => {
+  const { cluster, join } = await world();
+  const revokeRecordLease = () => cluster.client.leaseRevoke([...cluster.leases.all()][0]!.id);
+  await join().coordinator.once('k', revokeRecordLease, { keepMs: HOUR_MS });
+  assert.equal(await cluster.valueOf('k'), 'done');
+});
+
+test('only eight writers of one client wait in the cluster', async () => {
+  const { cluster, join } = await world();
+  await join().coordinator.readWriteLock('name').read();
+  const lock = join().coordinator.readWriteLock('name');
+  times(20, () => watched(lock.write()));
+  await settle();
+  assert.equal((await cluster.keys()).filter((key) => key.startsWith('name/write/')).length, 8);
+});
+
+test('a watch that reconnects does not report synced before the changes that it missed', async () => {
+  await using stage = await Stage.open();
+  const { store, channel, coordinator } = stage;
+  const events = coordinator.watch('k')[Symbol.asyncIterator]();
+  await events.next();
+  channel.isConnected = false;
+  channel.endCalls();
+  await store.client.put('k', 'v');
+  channel.isConnected = true;
+  const next = await stage.run(events.next());
+  assert.equal(!next.done && next.value.type, 'put');
+});
