@@ -52,7 +52,7 @@ export function nextPageKeys(
   const keys = kvs.length;
   const bytes = kvs.reduce((sum, { key, value }) => sum + key.length + value.length, 0);
   const bySize = (keys * PAGE_BYTES) / bytes;
-  // The delay may be that of a busy member, which ever smaller pages would only make worse.
+  // A busy member can also cause the delay, and very small pages would add to its load.
   const byTime = Math.max((keys * PAGE_MS) / Math.max(elapsedMs, 1), FIRST_PAGE_KEYS);
   return Math.ceil(Math.min(keys * MAX_PAGE_GROWTH, bySize, byTime, most));
 }

@@ -19,7 +19,7 @@ const QUEUE_FRACTION = 0.9;
 /** Writes that run one at a time share no sync, so each takes as long as this many other calls. */
 const CALLS_PER_SERIAL_WRITE = 10;
 
-/** Like `run`, for a compare-and-swap. Those of one coordinator for one key run one at a time. */
+/** Like `run`, but the calls of one coordinator for the same key run one at a time. */
 export function runSerially<T>(
   context: Context,
   key: Key,
