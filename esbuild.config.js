@@ -115,8 +115,9 @@ const grpcIsWrapped = {
       external: true,
     })),
 };
+cpSync('src/coordination/recipes/croner.cjs', join(ESM, 'croner.cjs'));
 await bundle({
-  ...LIBRARY,
+  external: [...LIBRARY.external, './croner.cjs'],
   plugins: [grpcIsWrapped],
   entryPoints: Object.entries(ENTRIES).map(([out, path]) => ({ in: `src/${path}.ts`, out })),
   outdir: ESM,

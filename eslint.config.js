@@ -135,7 +135,7 @@ export default tseslint.config(
     languageOptions: { globals: { AbortSignal: false, fetch: false, performance: false } },
   },
   {
-    files: ['bin/*.cjs'],
+    files: ['bin/*.cjs', 'src/**/*.cjs'],
     extends: [tseslint.configs.disableTypeChecked],
     languageOptions: { sourceType: 'commonjs' },
     rules: { '@typescript-eslint/no-require-imports': 'off' },

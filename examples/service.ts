@@ -19,7 +19,6 @@
  */
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { Cron } from 'croner';
 import Fastify from 'fastify';
 import { type AssignedItem, type JobRun, json, startNode } from 'raftkv';
 
@@ -55,8 +54,7 @@ app.put<{ Params: { name: string }; Body: boolean }>(
 // Each tick runs on one replica, and only one tick runs at a time. Every report is needed, so all
 // ticks that were missed during an outage run later. If an attempt throws, hangs, crashes or is
 // interrupted by a deploy, the tick runs again. Failures go to the logger.
-const cron = new Cron(SCHEDULE, { timezone: 'UTC' });
-const reports = coordinator.job('reports', (after) => cron.nextRun(after), sendReport, {
+const reports = coordinator.job('reports', { cron: SCHEDULE, timezone: 'UTC' }, sendReport, {
   catchUp: 'all',
   maxRunMs: 5 * 60_000,
   backoffMs: 1_000,

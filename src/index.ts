@@ -13,7 +13,7 @@ export { NodeError, type NodeErrorCode } from './embed/errors.js';
 export { ConfigError } from './config/errors.js';
 export { RaftkvError } from './lib/errors.js';
 export { ClientError } from './client/errors.js';
-export { bytes, CoordinationError, json, text } from './coordination/index.js';
+export { bytes, CoordinationError, json, text, UnrecoverableError } from './coordination/index.js';
 export type {
   AssignedItem,
   Assignment,

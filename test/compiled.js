@@ -1,10 +1,11 @@
-import { mkdtempSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { cpSync, mkdtempSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { build } from 'esbuild';
 
 const PREFIX = '.tests-';
+const COMMONJS_FILE = 'src/coordination/recipes/croner.cjs';
 const DAY_MS = 86_400_000;
 
 /**
@@ -47,6 +48,7 @@ export async function compiled(root) {
     packages: 'external',
   });
   await Promise.all([modulesBuilt, threadBuilt]);
+  cpSync(join(root, COMMONJS_FILE), join(folder, COMMONJS_FILE));
   return folder;
 }
 

@@ -37,7 +37,6 @@ const ARGUMENTS = {
   name: is.string,
   work: is.function,
   change: is.function,
-  schedule: is.function,
   ttlMs: is.positive,
   permits: is.integerFrom(1),
   revision: is.integerFrom(0),

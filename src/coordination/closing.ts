@@ -3,7 +3,6 @@ import { Condition } from '../lib/condition.js';
 import type { Logger } from '../lib/logger.js';
 import { onAbort } from '../lib/on-abort.js';
 import { is, type Rules } from '../lib/options.js';
-import { checkOptions } from './arguments.js';
 import { closed } from './errors.js';
 
 /** A slow `close()` logs what it is waiting for after FIRST_REPORT_MS, and then every REPORT_MS. */
@@ -26,6 +25,8 @@ interface Hold {
   readonly name: string;
   /** Whether the work ends by itself, so that closing should let it finish. */
   readonly isFinite?: boolean | undefined;
+  /** True for a lock without a callback, which the application may never release. */
+  readonly isManual?: boolean | undefined;
 }
 
 /**
@@ -35,10 +36,11 @@ interface Hold {
  *    signal fires after a grace period.
  * 2. `interrupted` fires when the finite work that was running in step 1 has ended. This ends all
  *    waiting calls, and no lock can be acquired any more. Renewals, reads and writes continue.
- * 3. `ended` fires when all work has ended and all locks are released. All other calls end, and the
- *    remaining leases are revoked.
+ * 3. `ended` fires when all work has ended and all locks are released, except for manual locks
+ *    that have had a grace period since step 2. All other calls end, and the remaining leases are
+ *    revoked.
  *
- * Invariant: unless closing is forced, it passes no lock to another client while its work runs.
+ * Invariant: unless closing is forced, it passes no lock to another client while a callback runs.
  */
 export class Closing {
   /**
@@ -59,6 +61,8 @@ export class Closing {
   readonly #changed = new Condition();
   /** Work that begins after step 1 is left out, because it could postpone step 2 forever. */
   readonly #finiteHolds = new Set<Hold>();
+  readonly #manualHolds = new Set<Hold>();
+  #isGraceOver = false;
   /** Steps 2 and 3 wait for the work of all of these. */
   #group: readonly Closing[] = [this];
   #isForced = false;
@@ -91,6 +95,11 @@ export class Closing {
     return child;
   }
 
+  /** Whether this closing waits for the work of `other`. */
+  covers(other: Closing): boolean {
+    return other === this || this.#group.includes(other.root);
+  }
+
   /**
    * Makes closing wait for a lock or a piece of work, until the returned function is called or
    * `over` fires.
@@ -100,9 +109,11 @@ export class Closing {
     const release = (): void => {
       this.#holds.delete(hold);
       this.#finiteHolds.delete(hold);
-      for (const one of this.#group) one.#changed.notifyAll();
+      this.#manualHolds.delete(hold);
+      this.#notifyGroup();
     };
     this.#holds.add(hold);
+    if (hold.isManual) this.#manualHolds.add(hold);
     if (hold.isFinite && !this.begun.aborted) this.#finiteHolds.add(hold);
     const removeListener = onAbort(over, release);
     return () => {
@@ -132,9 +143,8 @@ export class Closing {
     };
   }
 
-  /** Performs the three steps, once. Rejects only if the options are invalid. */
+  /** Performs the three steps, once. Never rejects. */
   async close(options?: CloseOptions): Promise<void> {
-    checkOptions('close', options, CLOSE);
     this.#isForced ||= options?.force === true;
     this.#changed.notifyAll();
     if (!this.begun.aborted) this.#end = this.#run();
@@ -144,15 +154,20 @@ export class Closing {
   }
 
   async #run(): Promise<void> {
-    const { clock } = this.settings;
+    const { clock, logger } = this.settings;
     const reason = closed(this.name);
     this.#begun.abort(reason);
     if (!this.parent?.begun.aborted) void this.#reportHolds();
-    const mustWait = (holds: (one: Closing) => Set<Hold>) =>
-      !this.#isForced && this.#group.some((one) => holds(one).size > 0);
-    while (mustWait((one) => one.#finiteHolds)) await this.#changed.wait();
+    const mustWait = (count: (one: Closing) => number) =>
+      !this.#isForced && this.#group.some((one) => count(one) > 0);
+    while (mustWait((one) => one.#finiteHolds.size)) await this.#changed.wait();
     this.#interrupted.abort(reason);
-    while (mustWait((one) => one.#holds)) await this.#changed.wait();
+    if (this.#manualHolds.size > 0) void this.#endGrace();
+    while (mustWait((one) => one.#awaitedHolds)) await this.#changed.wait();
+    if (this.#manualHolds.size > 0 && !this.#isForced) {
+      const fields = describe(this.#manualHolds);
+      logger.warn(fields, 'close() releases locks that were still held after closeGraceMs');
+    }
     this.#ended.abort(reason);
     // The calls that were just aborted may revoke their leases as they clean up. Yield to the event
     // loop so that these revocations are in `open` before the loop below waits for them.
@@ -161,16 +176,34 @@ export class Closing {
     this.onClosed();
   }
 
+  get #awaitedHolds(): number {
+    return this.#holds.size - (this.#isGraceOver ? this.#manualHolds.size : 0);
+  }
+
+  async #endGrace(): Promise<void> {
+    await this.settings.clock.sleep(this.settings.graceMs, this.ended);
+    this.#isGraceOver = true;
+    this.#notifyGroup();
+  }
+
+  #notifyGroup(): void {
+    for (const one of this.#group) one.#changed.notifyAll();
+  }
+
   async #reportHolds(): Promise<void> {
     const { clock, logger } = this.settings;
     await clock.sleep(FIRST_REPORT_MS, this.ended);
     while (!this.ended.aborted) {
-      const names = [...new Set([...this.#holds].map(({ name }) => name))];
-      const fields = { holds: names.slice(0, MAX_REPORTED_NAMES), count: names.length };
-      if (names.length > 0) {
+      const fields = describe(this.#holds);
+      if (fields.count > 0) {
         logger.warn(fields, 'close() is waiting for work to end or locks to be released');
       }
       await clock.sleep(REPORT_MS, this.ended);
     }
   }
+}
+
+function describe(holds: ReadonlySet<Hold>) {
+  const names = [...new Set([...holds].map(({ name }) => name))];
+  return { holds: names.slice(0, MAX_REPORTED_NAMES), count: names.length };
 }

@@ -38,7 +38,8 @@ export interface CoordinatorOptions {
   readonly defaultTimeoutMs?: number | undefined;
   /**
    * How long the work of `withLock`, `once` and `job` may continue after `close()` before its
-   * signal fires, in milliseconds. `close()` waits for the work in any case. Default: 5000.
+   * signal fires, in milliseconds. `close()` waits for the work in any case. For a lock without a
+   * callback, `close()` fires the signal, and waits this long for the release. Default: 5000.
    */
   readonly closeGraceMs?: number | undefined;
   /**

@@ -51,6 +51,7 @@ import { once, type OnceOptions, type OnceResult } from './recipes/once.js';
 import { register, type RegisterOptions, type Registration } from './recipes/registration.js';
 import { type SingleKey, watch, type WatchEvent, type WatchOptions } from './recipes/watch.js';
 import type { Claim } from './recipes/work.js';
+import { closeFromApplication } from './self-waits.js';
 import { type ClusterStatus, readStatus } from './status.js';
 import { type Transaction, txn, type TxnResult } from './txn.js';
 import type { Call, Cancellable, Entry, Holder, Key, Prefix } from './types.js';
@@ -298,6 +299,7 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
    * rejects with its error.
    *
    * @throws {@link CoordinationError} `COORDINATION_TIMEOUT` after `waitMs`;
+   *   `COORDINATION_CONFLICT` if the work that holds the lock awaits this call;
    *   `COORDINATION_LEASE_LOST` with `maybeApplied` if the lock was lost before `work` returned
    * @example
    * ```ts
@@ -349,11 +351,10 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
    * A second call with the same name on this coordinator closes the first job and replaces it. The
    * same applies to `assign` and `lead`.
    *
-   * @param schedule a function that returns the first tick after the given time
+   * @throws {@link CoordinationError} `COORDINATION_BAD_ARGUMENT` for an invalid schedule
    * @example
    * ```ts
-   * const nightly = new Cron('0 3 * * *', { timezone: 'UTC' }); // from the package croner
-   * coordinator.job('invoices', (after) => nightly.nextRun(after), sendInvoices);
+   * coordinator.job('invoices', { cron: '0 3 * * *', timezone: 'UTC' }, sendInvoices);
    * ```
    */
   job(name: string, schedule: Schedule, work: (run: JobRun) => unknown, options?: JobOptions): Job {
@@ -478,16 +479,16 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
    * Closes the coordinator, without handing over a lock, tick or item whose work is still running.
    * No new tick begins, and the signals of `lead` and `assign` fire. The work of `withLock`, `once`
    * and `job` gets `closeGraceMs` to finish. Then all other signals fire, and watches and waiting
-   * calls end. The method waits until all work has ended and all locks are released, however long
-   * that takes, and logs what it is waiting for. Finally it revokes all leases, which takes at most
-   * two seconds.
+   * calls end. The method waits until all work has ended, however long that takes, and logs what it
+   * is waiting for. It waits for `closeGraceMs` for the release of locks that have no callback.
+   * Finally it revokes all leases, which takes at most two seconds.
    *
-   * It is safe to call this method more than once. Do not await it inside a `work` callback, or
-   * while you hold a lock, because it would wait forever.
+   * It is safe to call this method more than once. If a `work` callback awaits it, it returns as
+   * soon as closing has begun.
    */
   async close(options?: CloseOptions): Promise<void> {
     if (this.#isView) throw badArgument('a namespace cannot be closed: close its coordinator');
-    return this.#context.closing.close(options);
+    return closeFromApplication(this.#context, options);
   }
 
   /** Calls {@link Coordinator.close}. */

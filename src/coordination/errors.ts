@@ -7,9 +7,9 @@ import type { Cancellable, Holder } from './types.js';
  *
  * | code                      | what happened                                                  |
  * |---------------------------|----------------------------------------------------------------|
- * | COORDINATION_CLOSED       | the coordinator was closed before or during the call           |
- * | COORDINATION_TIMEOUT      | a wait exceeded its limit, or a job's attempt `maxRunMs`       |
- * | COORDINATION_CONFLICT     | a `put` condition failed, or another client disagrees          |
+ * | COORDINATION_CLOSED       | the coordinator or a resource was closed, or a lock released   |
+ * | COORDINATION_TIMEOUT      | a wait exceeded its limit, or a job's attempt takes too long   |
+ * | COORDINATION_CONFLICT     | a `put` condition failed, clients disagree, or locks nest      |
  * | COORDINATION_LEASE_LOST   | a lease and its keys have expired, or may have expired         |
  * | COORDINATION_REASSIGNED   | an item of `assign` must go to another replica, or was removed |
  * | COORDINATION_GAVE_UP      | a job has given up on a tick (a scheduled run)                 |
@@ -57,6 +57,21 @@ export class CoordinationError extends RaftkvError {
     this.maybeApplied = details.maybeApplied ?? false;
     if (details.holder) this.holder = details.holder;
   }
+}
+
+/**
+ * Throw this from work that would fail again. A job then gives up on the tick, a candidate resigns
+ * and closes, and `assign` does not repeat the item's work until the item is assigned anew.
+ */
+export class UnrecoverableError extends Error {
+  /** The name of the class. */
+  override name = 'UnrecoverableError';
+}
+
+/** The name also identifies the class of another copy of this package. */
+export function isUnrecoverable(thrown: unknown): boolean {
+  const { name } = Object(thrown) as Partial<Error>;
+  return thrown instanceof UnrecoverableError || name === 'UnrecoverableError';
 }
 
 export function closed(what: string): CoordinationError {

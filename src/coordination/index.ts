@@ -15,7 +15,7 @@ export {
 export type { CloseOptions } from './closing.js';
 export type { CoordinatorOptions } from './context.js';
 export type { Coordinator, Namespace, NamespaceOptions } from './coordinator.js';
-export { CoordinationError, type CoordinationErrorCode } from './errors.js';
+export { CoordinationError, type CoordinationErrorCode, UnrecoverableError } from './errors.js';
 export type { DeleteResult, ListOptions, PutOptions, PutResult, ReadOptions } from './kv.js';
 export type { Lease } from './lease.js';
 export type { AssignedItem, Assignment, AssignOptions } from './recipes/assign.js';

@@ -11,7 +11,7 @@ import {
   setTimer,
   type SpareLease,
 } from './context.js';
-import { type CoordinationError, leaseLost } from './errors.js';
+import { closed, type CoordinationError, hasCode, leaseLost } from './errors.js';
 
 /**
  * The client considers a lease lost when this fraction of the TTL has passed without a renewal. The
@@ -156,7 +156,7 @@ export class Lease implements AsyncDisposable {
 
   /**
    * Fires with COORDINATION_LEASE_LOST when the lease is lost. If renewals fail, it fires before
-   * the lease can expire on the server.
+   * the lease can expire on the server. Fires with COORDINATION_CLOSED when the lease is closed.
    */
   get signal(): AbortSignal {
     if (this.#context.clock.now() >= this.deadline) this.onDeadline();
@@ -164,12 +164,14 @@ export class Lease implements AsyncDisposable {
   }
 
   /**
-   * Throws COORDINATION_LEASE_LOST if the lease is lost. This method checks the clock instead of
-   * relying on a timer, so it is correct even if the process has just resumed from a pause and its
-   * timers have not fired yet.
+   * Throws COORDINATION_LEASE_LOST if the lease is lost or closed. This method checks the clock
+   * instead of relying on a timer, so it is correct even if the process has just resumed from a
+   * pause and its timers have not fired yet.
    */
   throwIfLost(): void {
-    this.signal.throwIfAborted();
+    const { signal } = this;
+    if (hasCode(signal.reason, 'COORDINATION_CLOSED')) throw leaseLost(signal.reason.message);
+    signal.throwIfAborted();
   }
 
   /**
@@ -265,7 +267,7 @@ export class Lease implements AsyncDisposable {
     // If the lease was lost, do not wait for the revocation, because the cluster may be
     // unavailable.
     if (wasLost) return;
-    this.#abort(leaseLost(`lease ${this.id} was closed`));
+    this.#abort(closed(`lease ${this.id}`));
     await deleted;
   }
 

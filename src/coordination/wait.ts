@@ -85,6 +85,11 @@ export class Wait {
     return this.#startedAt + (this.options.waitMs ?? Infinity) - this.context.clock.now();
   }
 
+  /** Whether `waitMs` has passed. */
+  get isOver(): boolean {
+    return this.#leftMs <= 0;
+  }
+
   /** A caller that passes only `waitMs` is prepared to wait that long for the cluster, too. */
   #deadlineFrom(time: number): number {
     const { timeoutMs, waitMs } = this.options;
@@ -99,7 +104,7 @@ export class Wait {
    */
   inTurn<T>(name: string, owners: number, contend: () => Promise<T>): Promise<T> {
     // A single attempt does not stay in the cluster's queue.
-    if (this.#leftMs <= 0) return contend();
+    if (this.isOver) return contend();
     const weight = Math.max(1, Math.floor(QUEUE_CAPACITY / Math.max(owners, MAX_CONTENDERS)));
     return this.context.queues.use(name, async (queue) => {
       if (!queue.tryEnter(weight)) await this.#enter(queue, weight);
@@ -148,7 +153,7 @@ export class Wait {
   async forOthers<T>(work: Task<T>, ...signals: AbortSignal[]): Promise<T> {
     const { context, options, what } = this;
     const error = () => timedOut(`${what} within ${options.waitMs} ms`);
-    if (this.#leftMs <= 0) throw error();
+    if (this.isOver) throw error();
     const late = new AbortController();
     const cancelTimer = setTimer(context, this.#leftMs, () => late.abort(error()));
     const call = { signal: options.signal, timeoutMs: Infinity };

@@ -296,7 +296,7 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
     // may still use a client, and then revokes its leases.
     const coordinators = this.#coordinators();
     Closing.join(coordinators.map(({ context }) => context.closing));
-    await Promise.all(coordinators.map((coordinator) => coordinator.close()));
+    await Promise.all(coordinators.map(({ context }) => context.closing.close()));
     for (const client of this.#open.keys()) client.close();
     if (await this.#link.close(this.#stopTimeoutMs)) return;
     throw new NodeError(

@@ -1,4 +1,5 @@
 // Command lines and what they print, in this process and with one member.
+import { silentLogger } from '../../src/lib/logger.js';
 import assert from 'node:assert/strict';
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { hostname, tmpdir } from 'node:os';
@@ -552,6 +553,27 @@ test('job list and job status', async () => {
     'job list other/ -w json': '[]\n',
   });
   await assertFails({ 'job status invoices': [1, /there is no job invoices; `raftkv job list`/] });
+});
+
+test('job run and job retry', async () => {
+  await using coordinator = node.coordinator({ namespace: 'retried/', logger: silentLogger });
+  const ticks: string[] = [];
+  const work = ({ tick }: { tick: Date }) => assert.ok(ticks.push(tick.toISOString()) > 1);
+  const job = coordinator.job('j', () => null, work, { maxAttempts: 1 });
+  await until('it exists', async () => (await coordinator.keys('')).length > 0);
+  const { tick } = JSON.parse(await printed('job run retried/j -w json')) as { tick: string };
+  await until('it has failed', async () => (await job.status()).failed.length > 0);
+  await assertPrints({ [`job retry retried/j ${tick}`]: `tick ${tick} is now pending\n` });
+  await until('it has run', async () => (await job.status()).lastSuccess !== undefined);
+  await assertFails({
+    'job run j': [1, /there is no job j/],
+    [`job retry retried/j ${tick}`]: [1, /may have succeeded .* add --force/],
+    'job retry retried/j 2100-01-01T00:00Z --force': [1, /has not reached/],
+    'job retry retried/j 2020-01-01T03:00': [128, /must be a time such as/],
+  });
+  await printed(`job retry retried/j ${tick} --force`);
+  await until('it has run again', () => ticks.length === 3);
+  assert.deepEqual(ticks, [tick, tick, tick]);
 });
 
 test('a table aligns wide characters', async () => {

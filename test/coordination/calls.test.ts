@@ -114,14 +114,14 @@ test('the stack trace of an error contains the calling function of the applicati
   }
 });
 
-test('a lock that waits with the signal of another lock ends when that lock is released', async () => {
+test('a lock that waits with the signal of another lock ends when that lock is lost', async () => {
   const { join } = await world();
   const [one, other] = [join().coordinator, join().coordinator];
   await other.lock('b');
   const a = await one.lock('a');
   const waiting = watched(one.lock('b', { signal: a.signal }));
   await settle();
-  await a.release();
+  await other.delete(a.key);
   await settle();
   assert.equal(codeOf(waiting.error), 'COORDINATION_LEASE_LOST');
 });

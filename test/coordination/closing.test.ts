@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { Coordinator } from '../../src/client.js';
+import type { Coordinator, Lock } from '../../src/client.js';
 import { onAbort } from '../../src/lib/on-abort.js';
 import { settle } from '../manual-clock.js';
-import { codeOf, watched, world } from './support.js';
+import { codeOf, never, watched, world } from './support.js';
 
 /* Closing a coordinator never lets two clients work at once. */
 
@@ -15,10 +15,11 @@ const aborted = (signal: AbortSignal) => new Promise<void>((resolve) => onAbort(
 const ways: Record<string, (coordinator: Coordinator, work: Work) => Promise<unknown>> = {
   withLock: (coordinator, work) => coordinator.withLock('job', work),
   lead: async (coordinator, work) => coordinator.lead('job', work),
-  async lock(coordinator, work) {
-    await using lock = await coordinator.lock('job');
-    await work(lock);
-  },
+  'a lock inside other work': async (coordinator, work) =>
+    coordinator.lead('other', async () => {
+      await using lock = await coordinator.lock('job');
+      await work(lock);
+    }),
 };
 
 for (const [name, exclusively] of Object.entries(ways)) {
@@ -71,10 +72,42 @@ test('close() keeps an item until its work has ended', async () => {
   assert.deepEqual(next.owned, ['x']);
 });
 
-test('close() waits for a lock and names it in the log, until it is forced', async () => {
+const plainLocks: Record<string, (coordinator: Coordinator) => Promise<Lock | null>> = {
+  lock: (coordinator) => coordinator.lock('job'),
+  tryLock: (coordinator) => coordinator.tryLock('job'),
+  semaphore: (coordinator) => coordinator.semaphore('job', 2).acquire(),
+  readWriteLock: (coordinator) => coordinator.readWriteLock('job').read(),
+};
+
+for (const [name, acquire] of Object.entries(plainLocks)) {
+  test(`close() gives a forgotten ${name} its signal and the grace time, and then releases it`, async () => {
+    const { clock, cluster, join, log } = await world();
+    const { coordinator } = join();
+    const lock = (await acquire(coordinator))!;
+    const closing = watched(coordinator.close());
+    assert.equal(codeOf(lock.signal.reason), 'COORDINATION_CLOSED');
+    await clock.run(4_999);
+    assert.deepEqual([closing.isPending, cluster.leases.size], [true, 1]);
+    await clock.run(2);
+    assert.deepEqual([closing.isPending, await cluster.keys(), clock.sleepers], [false, [], 0]);
+    const [line] = log.with('close() releases locks that were still held after closeGraceMs');
+    assert.deepEqual(line?.['holds'], ['job']);
+    assert.throws(() => lock.throwIfLost(), { code: 'COORDINATION_LEASE_LOST' });
+  });
+
+  test(`the signal of ${name} tells a release from a loss`, async () => {
+    const lock = (await acquire((await world()).join().coordinator))!;
+    await lock.release();
+    const codes = [lock, lock.lease].map(({ signal }) => codeOf(signal.reason));
+    assert.deepEqual(codes, Array(2).fill('COORDINATION_CLOSED'));
+  });
+}
+
+test('close() waits for work and names it in the log, until it is forced', async () => {
   const { clock, join, log } = await world();
   const { coordinator } = join();
-  await coordinator.lock('job');
+  coordinator.lead('job', never);
+  await settle();
   const next = watched(join().coordinator.lock('job'));
   const closing = watched(coordinator.close());
   await clock.run(60_000);

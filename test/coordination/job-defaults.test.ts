@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { JobRun } from '../../src/client.js';
+import { type JobRun, UnrecoverableError } from '../../src/client.js';
 import { settle } from '../manual-clock.js';
 import { fail, HOUR_MS, minute, MINUTE_MS, minutes, replicas } from './job-replicas.js';
 import { every, never, watched } from './support.js';
@@ -135,7 +135,7 @@ test('idle jobs have no lease, share one stream, and send no requests', async ()
 
 test('long work is logged, but is neither aborted nor repeated', async () => {
   const { clock, log, begun, start, takes } = await replicas({ ttlMs: HOUR_MS });
-  start(takes(2 * HOUR_MS));
+  start(takes(2 * HOUR_MS), { schedule: (after) => (after < minute(1) ? minute(1) : null) });
   await clock.run(1.5 * HOUR_MS);
   const messages = log.lines.map(({ message }) => message);
   assert.deepEqual([begun, messages], [[1], ['a tick has been running for over an hour']]);
@@ -300,4 +300,68 @@ test('close() waits for work that loses its lease, and logs that its result is l
   await clock.run(5_000);
   const lines = log.with('a tick is done, but may run again because that was not recorded');
   assert.deepEqual([closing.isPending, lines.length], [false, 1]);
+});
+
+for (const error of [undefined, new Error('canceled')]) {
+  test(`a deploy of ten replicas uses no attempt (the work throws ${error ?? 'the reason'})`, async () => {
+    const { clock, done, errors, start } = await replicas({ maxAttempts: 2 });
+    const work = async ({ signal, attempt }: JobRun) => {
+      if (attempt === 11) throw new Error('down');
+      await clock.sleep(20_000, signal);
+      if (signal.aborted) throw error ?? signal.reason;
+    };
+    let replica = start(work);
+    await clock.run(MINUTE_MS);
+    for (let deploy = 0; deploy < 10; deploy++) {
+      assert.equal((await replica.job.status()).lastFailure, undefined);
+      const next = start(work);
+      await Promise.all([replica.coordinator.close(), clock.run(5_000)]);
+      replica = next;
+    }
+    await clock.run(31_000);
+    assert.deepEqual([done, errors.includes('COORDINATION_GAVE_UP')], [[1], false]);
+  });
+}
+
+test('work that hangs is reported by its replica for each tick that it delays', async () => {
+  const { clock, log, errors, start } = await replicas();
+  for (const host of 'ab') start(never, { host });
+  await clock.run(2 * MINUTE_MS + 8_000);
+  assert.deepEqual(errors, []);
+  await clock.run(2_000);
+  assert.deepEqual(errors, ['COORDINATION_TIMEOUT']);
+  assert.match(String(log.lines[0]?.err), /00:02:00.000Z is overdue, because tick .*00:01:00.000Z/);
+  await clock.run(2 * MINUTE_MS);
+  assert.deepEqual([errors.length, log.lines.length], [3, 3]);
+});
+
+test('long work is not reported while further ticks can begin', async () => {
+  const { clock, errors, start } = await replicas({ concurrency: 2 });
+  start(({ tick }) => (tick > minute(1) ? clock.sleep(30_000) : never()));
+  await clock.run(5 * MINUTE_MS);
+  assert.deepEqual(errors, []);
+});
+
+test('no replica retries a tick after UnrecoverableError, until retry() is called', async () => {
+  const { clock, begun, errors, start } = await replicas();
+  const work = () => (begun.length > 1 ? 0 : Promise.reject(new UnrecoverableError('no account')));
+  const [{ job }] = [start(work), start(work)];
+  await clock.run(2 * MINUTE_MS);
+  assert.deepEqual(errors, ['no account', 'COORDINATION_GAVE_UP']);
+  const { failed } = await job.status();
+  assert.deepEqual(failed, [{ tick: minute(1), attempts: 1, error: 'no account' }]);
+  await job.retry(minute(1));
+  await clock.run(1_000);
+  assert.deepEqual(begun, [1, 2, 1]);
+});
+
+test('lead and assign do not repeat their work after UnrecoverableError', async () => {
+  const { clock, join, log } = await replicas();
+  const { coordinator } = join();
+  const work = () => Promise.reject(new UnrecoverableError('no account'));
+  coordinator.lead('e', work);
+  const assignment = coordinator.assign('a', ['x'], work);
+  await clock.run(MINUTE_MS);
+  assert.deepEqual([log.lines.length, assignment.owned], [2, ['x']]);
+  assert.equal(await coordinator.holder('e'), undefined);
 });

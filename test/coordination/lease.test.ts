@@ -22,8 +22,8 @@ test('renews a lease after each third of its TTL until it is closed', async () =
   assert.equal(channel.requests.filter((request) => request === 'LeaseKeepAlive').length, 20);
   await lease.close();
   assert.equal(cluster.leases.size, 0);
-  assert.equal(codeOf(lease.signal.reason), 'COORDINATION_LEASE_LOST');
-  assert.throws(() => lease.throwIfLost(), /was closed/);
+  assert.equal(codeOf(lease.signal.reason), 'COORDINATION_CLOSED');
+  assert.throws(() => lease.throwIfLost(), /is closed/);
 });
 
 test('uses the TTL of the server if the requested one is below the minimum', async () => {

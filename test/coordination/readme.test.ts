@@ -3,7 +3,6 @@ import { EventEmitter } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { runInNewContext } from 'node:vm';
-import { Cron } from 'croner';
 import { nodeConfig, type NodeOptions, toSharedOptions } from '../../src/embed/node-options.js';
 import type { JobRun } from '../../src/index.js';
 import { world } from './support.js';
@@ -28,7 +27,6 @@ test('the example of the README goes through a deploy, a crash, an outage and a 
     const joined = join({ host, skewMs });
     const process = Object.assign(new EventEmitter(), { env: { PEER_SECRET } });
     await runInNewContext(`(async () => {${code}})()`, {
-      Cron,
       process,
       // Checks the options. The replicas share a member in memory, whose time the test controls.
       startNode(options: NodeOptions) {

@@ -52,7 +52,7 @@ before(async () => {
   await run('tar', ['-xzf', tarball, '-C', modules], { timeout: TIMEOUT_MS });
   await run('mv', [join(modules, 'package'), join(modules, 'raftkv')]);
   symlinkSync(join('..', 'raftkv', 'bin', 'raftkv'), join(modules, '.bin', 'raftkv'));
-  const ofExamples = ['@types/node', 'croner', 'fastify', 'zod'];
+  const ofExamples = ['@types/node', 'fastify', 'zod'];
   for (const name of [...Object.keys(manifest.dependencies), ...ofExamples]) link(name);
 });
 

@@ -21,9 +21,7 @@ const SETTINGS = {
 export function installExample(folder: string): string {
   mkdirSync(join(folder, 'node_modules'));
   symlinkSync(PROJECT, join(folder, 'node_modules', 'raftkv'));
-  for (const name of ['croner', 'fastify']) {
-    symlinkSync(join(PROJECT, 'node_modules', name), join(folder, 'node_modules', name));
-  }
+  symlinkSync(join(PROJECT, 'node_modules/fastify'), join(folder, 'node_modules/fastify'));
   const source = readProjectFile('examples/service.ts');
   const program = join(folder, 'service.mjs');
   writeFileSync(program, transformSync(source, { loader: 'ts' }).code);

@@ -3,15 +3,18 @@ import { pagesOf, prefixRange } from '../../client/ranges.js';
 import type { JobStatus, TickStatus } from '../../coordination/index.js';
 import { defineCommand, type Globals } from '../command.js';
 import { withClient } from '../connect.js';
-import { commandError } from '../failure.js';
+import { badArguments, commandError } from '../failure.js';
+import { toggle } from '../flags.js';
 import { formatRows, type Output, terminalColumns, writeResult } from '../output.js';
 import { printable } from './lock.js';
 
 const NONE = '-';
+const TICK = /^\d{4}-\d\d-\d\dT[\d:.]+(Z|[+-]\d\d:\d\d)$/;
 const COLUMNS = ['NAME', 'LAST SUCCESS', 'LAST FAILURE', 'RUNNING ON', 'NEXT TICK'];
 
 /** Loaded on demand, because most commands do not need the coordinator. */
 const loadJobs = () => import('../../coordination/recipes/job-status.js');
+const loadState = () => import('../../coordination/recipes/job-state.js');
 
 const list = defineCommand({
   usage: 'job list [prefix]',
@@ -47,11 +50,7 @@ const status = defineCommand({
   async run({ args: [name = ''], globals }) {
     const { readJobStatus } = await loadJobs();
     const job = await withClient(globals, (client) => readJobStatus(client, name));
-    if (job === undefined) {
-      throw commandError(
-        `there is no job ${name}; \`raftkv job list\` shows the names of all jobs`,
-      );
-    }
+    if (job === undefined) throw noSuchJob(name);
     const lines = [
       `last success: ${describe(job.lastSuccess)}`,
       `last failure: ${describe(job.lastFailure)}`,
@@ -68,7 +67,68 @@ const status = defineCommand({
   },
 });
 
-export const jobCommands = [list, status];
+const run = defineCommand({
+  usage: 'job run <name>',
+  description:
+    'Adds a tick at the current time to a scheduled job. A replica of the application runs it ' +
+    'after the earlier ticks. The command does not wait for that; `job status` shows the result.',
+  examples: ['raftkv job run invoices'],
+  run: ({ args: [name = ''], globals }) =>
+    withClient(globals, (client) => addTick(globals, client, name, new Date())),
+});
+
+const retry = defineCommand({
+  usage: 'job retry <name> <tick>',
+  description:
+    'Runs a tick again that a scheduled job has given up, as listed by `job status`. The ' +
+    'command does not wait for the tick to run.',
+  flags: {
+    force: toggle('accept any past time, such as that of a tick that was skipped or has succeeded'),
+  },
+  examples: ['raftkv job retry invoices 2026-12-24T03:00:00Z'],
+  async run({ args: [name = '', time = ''], flags, globals }) {
+    const tick = new Date(TICK.test(time) ? time : NaN);
+    if (isNaN(tick.getTime())) {
+      throw badArguments(`the tick must be a time such as 2026-12-24T03:00:00Z, not ${time}`);
+    }
+    const { readJobStatus } = await loadJobs();
+    await withClient(globals, async (client) => {
+      const job = await readJobStatus(client, name);
+      if (job === undefined) throw noSuchJob(name);
+      assertRetryable(job, tick, flags.force);
+      await addTick(globals, client, name, tick);
+    });
+  },
+});
+
+export const jobCommands = [list, status, run, retry];
+
+function noSuchJob(name: string): Error {
+  return commandError(`there is no job ${name}; \`raftkv job list\` shows the names of all jobs`);
+}
+
+/** Only the application knows the schedule, so a mistyped time would run as a tick of its own. */
+function assertRetryable(job: JobStatus, tick: Date, isForced: boolean): void {
+  const listed = [...job.failed, ...job.pending, ...job.running];
+  if (listed.some((one) => one.tick.getTime() === tick.getTime())) return;
+  if (tick.getTime() >= Math.min(Date.now(), job.nextTick?.getTime() ?? Infinity)) {
+    throw commandError(`the job has not reached tick ${tick.toISOString()} yet`);
+  }
+  if (isForced) return;
+  throw commandError(
+    `tick ${tick.toISOString()} is not among those that the job has given up, so it may have ` +
+      'succeeded or may not be on the schedule; to run it anyway, add --force',
+  );
+}
+
+async function addTick(globals: Globals, client: ClusterClient, name: string, tick: Date) {
+  const { jobKeys, readState, requestTick } = await loadState();
+  const state = await readState({ context: { client }, request: {} }, jobKeys(name));
+  if (state.cursor === undefined) throw noSuchJob(name);
+  const { succeeded: added } = await client.txn(requestTick(name, state, tick.getTime()));
+  const outcome = added ? 'is now pending' : 'was already pending or running';
+  await writeJobs(globals, { tick, added }, [`tick ${tick.toISOString()} ${outcome}\n`]);
+}
 
 async function readJobs(client: ClusterClient, prefix: string) {
   const { jobNameOf, readJobStatus } = await loadJobs();

@@ -5,7 +5,7 @@ import { is, type Rules } from '../../lib/options.js';
 import { checkCall } from '../arguments.js';
 import type { CloseOptions } from '../closing.js';
 import { type Context, iterate, run, untilClosed } from '../context.js';
-import { leaseLost } from '../errors.js';
+import { isUnrecoverable, leaseLost } from '../errors.js';
 import { outlastRefusals } from '../retry.js';
 import type { Call, Cancellable } from '../types.js';
 import { ifCreatedAt } from '../values.js';
@@ -48,6 +48,14 @@ export class Candidate implements AsyncDisposable {
   }
 
   /**
+   * Whether this replica has a term whose signal has not fired. That can change at any moment, so
+   * use it for display, and protect writes with the fencing token.
+   */
+  get isLeader(): boolean {
+    return this.#runner.latestTerm?.signal.aborted === false;
+  }
+
+  /**
    * Stops campaigning. A leader aborts its work, waits for it as {@link Coordinator.close} does,
    * and then resigns.
    */
@@ -62,6 +70,8 @@ export class Candidate implements AsyncDisposable {
 }
 
 class CandidateRunner extends Participant {
+  latestTerm: LeaderTerm | undefined;
+
   constructor(
     context: Context,
     name: string,
@@ -70,7 +80,7 @@ class CandidateRunner extends Participant {
   ) {
     super(context, 'election', name);
     const { value = '', ttlMs } = options;
-    const wanted = { ...exclusiveLock(name), value };
+    const wanted = { ...exclusiveLock(name), value, work: 'endless' } as const;
     this.repeat(async ({ signal }) => {
       const lock = await acquire(this.context, wanted, { ttlMs, signal, timeoutMs: Infinity });
       // Releasing the lock also ends the term.
@@ -90,11 +100,13 @@ class CandidateRunner extends Participant {
     const { signal: stop, token } = lock;
     const lost = lock.ownLease.signal;
     const term = new LeaderTerm(context, lock, value);
+    this.latestTerm = term;
     try {
       stop.throwIfAborted();
       await supervise(context, { kind: 'election', name, token }, { stop, lost }, () => work(term));
       await new Promise<void>((resolve) => onAbort(stop, resolve));
     } catch (thrown) {
+      if (isUnrecoverable(thrown)) void this.close();
       if (!stop.aborted) throw thrown;
       if (!isAbort(thrown, stop)) this.onFailure(asError(thrown));
     }
@@ -105,6 +117,11 @@ class CandidateRunner extends Participant {
 export class LeaderTerm {
   /** The name of the election. */
   readonly name: string;
+  /**
+   * The leader's key, relative to the namespace of the election. During the term, its create
+   * revision is `token`, which {@link Coordinator.txn} can check.
+   */
+  readonly key: string;
   /** The fencing token. It is greater than the token of every earlier leader. */
   readonly token: number;
   readonly #context: Context;
@@ -114,6 +131,7 @@ export class LeaderTerm {
   /** @internal */
   constructor(context: Context, lock: Lock, value: string) {
     this.name = lock.name;
+    this.key = lock.key;
     this.token = lock.token;
     this.#context = untilClosed(context);
     this.#lock = lock;

@@ -6,10 +6,10 @@ import { shortText } from '../../lib/logger.js';
 import { onAbort } from '../../lib/on-abort.js';
 import { toDate } from '../../lib/this-process.js';
 import { runUntil, setTimer, type Task } from '../context.js';
-import { leaseLost, timedOut } from '../errors.js';
+import { isUnrecoverable, leaseLost, timedOut } from '../errors.js';
 import type { Lease } from '../lease.js';
 import { ifCreatedAt, isCreatedAt, type Operations } from '../values.js';
-import type { Policy } from './job-policy.js';
+import { failuresOf, type Policy } from './job-policy.js';
 import { exists, type JobKeys, putFailure, putRecord, putSuccess, tickKey } from './job-state.js';
 import {
   type Claim,
@@ -35,7 +35,7 @@ export interface JobRun extends Claim {
    * were missed. It can be later than `tick`, for example after {@link Job.retry}.
    */
   readonly lastCompletedTick: Date | undefined;
-  /** The number of this attempt, starting at 1. */
+  /** The number of this attempt, starting at 1. After handovers, it can exceed `maxAttempts`. */
   readonly attempt: number;
 }
 
@@ -54,16 +54,19 @@ interface Owner extends Participant {
 export class Attempt {
   readonly tick: number;
   readonly #control = new WorkControl();
-  readonly #startedAt: Date;
+  readonly startedAt: Date;
   #isWorking = true;
+  /** Whether the work has thrown, whatever the error, after `close()` told it to stop. */
+  #isHandedOver = false;
 
   constructor(
     private readonly job: Owner,
     private readonly lease: Lease,
     readonly fields: Omit<JobRun, 'signal' | 'throwIfLost'>,
+    private readonly earlierHandovers: number,
   ) {
     this.tick = fields.tick.getTime();
-    this.#startedAt = toDate(job.context.process.unixMs());
+    this.startedAt = toDate(job.context.process.unixMs());
   }
 
   onKeyDeleted(): void {
@@ -118,6 +121,8 @@ export class Attempt {
       return null;
     } catch (thrown) {
       const error = asError(isAbort(thrown, control.stop) ? control.stop.reason : thrown);
+      const isClosed = job.closed.aborted && control.stop.reason === job.closed.reason;
+      this.#isHandedOver = isClosed && !isUnrecoverable(error);
       if (error !== job.closed.reason) job.onFailure(error, tick, attempt);
       return error;
     } finally {
@@ -129,7 +134,7 @@ export class Attempt {
   /** Stores the result and deletes the run key. It keeps trying until closing has ended. */
   async #record(error: Error | null): Promise<void> {
     const { job, tick } = this;
-    const { context, keys } = job;
+    const { context, keys, policy } = job;
     const { key, token, attempt } = this.fields;
     const { process } = context;
     const outcome = {
@@ -137,7 +142,7 @@ export class Attempt {
       attempts: attempt,
       host: process.host,
       pid: process.pid,
-      startedAt: this.#startedAt,
+      startedAt: this.startedAt,
       endedAt: toDate(process.unixMs()),
     };
     const recordKey = tickKey(keys.ticks, tick);
@@ -151,21 +156,29 @@ export class Attempt {
       puts = [putSuccess(keys, outcome, this.fields)];
     } else {
       const text = shortText(error.message);
-      const isHandedOver = error === job.closed.reason;
-      const record = { attempts: attempt, isHandedOver, writer: this.lease.id, error: text };
-      const success = [
-        putRecord(keys.ticks, tick, record),
-        putFailure(keys, { ...outcome, error: text }),
-      ];
+      const record = {
+        attempts: attempt,
+        isHandedOver: this.#isHandedOver,
+        earlierHandovers: this.earlierHandovers,
+        isUnrecoverable: isUnrecoverable(error),
+        writer: this.lease.id,
+        error: text,
+      };
+      const success = [putRecord(keys.ticks, tick, record)];
+      if (!record.isHandedOver || failuresOf(policy, record) >= policy.maxAttempts) {
+        success.push(putFailure(keys, { ...outcome, error: text }));
+      }
       // The record is gone if an earlier attempt has succeeded late, or if the job was removed.
       puts = [opTxn({ compare: [isCreatedAt(key, token), exists(recordKey)], success })];
     }
     let isRecorded = false;
     const write: Task<void> = async (operation) => {
-      const written = await operation
-        .urgentTxn({ success: [...puts, ...deletions] })
-        .catch(ignoreReason('NO_SPACE'));
-      // The deletions alone keep a tick from running twice, and they need no space.
+      const writing = operation.urgentTxn({ success: [...puts, ...deletions] });
+      // The deletions alone keep a tick that is done from running twice, and they need no space.
+      // But they would let a tick be retried that must not be.
+      const written = await (isUnrecoverable(error)
+        ? writing
+        : writing.catch(ignoreReason('NO_SPACE')));
       if (!written) await operation.urgentTxn({ success: deletions });
       isRecorded = true;
     };

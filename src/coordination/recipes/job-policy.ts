@@ -7,11 +7,14 @@ import {
   type JobState,
   NO_RESULT,
   type Position,
+  type TickRecord,
 } from './job-state.js';
 
 /* This file decides what a replica of a job does next. All times are milliseconds since 1970. */
 
 const DEFAULT_MAX_ATTEMPTS = 5;
+/** Further handovers count as failures, because a tick can be what makes its process shut down. */
+const MAX_FREE_HANDOVERS = 50;
 const DEFAULT_BACKOFF_MS = 10_000;
 /**
  * The smallest allowed value of `catchUpWindowMs`. With a shorter window, ticks could be skipped
@@ -53,8 +56,9 @@ export interface JobOptions {
    */
   readonly concurrency?: number | undefined;
   /**
-   * The job gives up on a tick after this number of attempts. Every attempt counts, even if a crash
-   * or a deploy interrupts it, so with 1 a tick runs at most once. Default: 5.
+   * The job gives up on a tick after this number of attempts. A crash counts. An attempt that
+   * `close()` interrupts does not, except that with 1 a tick runs at most once. To give up earlier,
+   * throw an {@link UnrecoverableError}. Default: 5.
    */
   readonly maxAttempts?: number | undefined;
   /**
@@ -84,6 +88,7 @@ export interface JobOptions {
    * - the error of each attempt that fails on this replica;
    * - `COORDINATION_GAVE_UP` when the job gives up on ticks or skips them. Only one of the replicas
    *   receives this error;
+   * - `COORDINATION_TIMEOUT` when an attempt on this replica makes a later tick overdue;
    * - `COORDINATION_CONFLICT` if the replicas have different schedules or clocks;
    * - errors of the schedule function, and errors of requests that the cluster refuses.
    *
@@ -152,6 +157,8 @@ export type Step = {
 export interface Wait {
   readonly kind: 'wait';
   readonly until: number;
+  /** Whether no new tick can begin until an earlier one has ended. */
+  readonly isBlocked?: boolean;
 }
 
 /** What a replica knows besides the keys of the job. */
@@ -212,6 +219,22 @@ export function restoreStep(
   return { kind: 'giveUp', ticks, what, error: RESTORED, cursor };
 }
 
+export function handoversOf({ earlierHandovers = 0, isHandedOver }: Partial<TickRecord>): number {
+  return earlierHandovers + (isHandedOver ? 1 : 0);
+}
+
+/** Returns the number of attempts that count toward `maxAttempts`. */
+export function failuresOf({ maxAttempts }: Policy, record: TickRecord): number {
+  if (maxAttempts === 1) return record.attempts;
+  return record.attempts - Math.min(handoversOf(record), MAX_FREE_HANDOVERS);
+}
+
+/** Returns the time at which the first tick after `time` is overdue, unless it has begun. */
+export function overdueAt({ ticks }: Policy, time: number): number {
+  const tick = ticks.after(time);
+  return tick === Infinity ? tick : Math.min(tick + LATE_MS, ticks.after(tick));
+}
+
 /** Chooses the next step of a job. */
 export function nextStep(
   policy: Policy,
@@ -227,7 +250,7 @@ export function nextStep(
   for (const [tick, record] of [...ticks].slice(0, concurrency)) {
     if (runs.has(tick) || running.includes(tick)) continue;
     const { attempts, error = NO_RESULT, modRevision } = record;
-    if (attempts >= policy.maxAttempts) {
+    if (record.isUnrecoverable || failuresOf(policy, record) >= policy.maxAttempts) {
       const what = `tick ${formatTime(tick)} after attempt ${attempts}`;
       return { kind: 'giveUp', tick, ticks: [tick], what, error, cursor };
     }
@@ -235,7 +258,7 @@ export function nextStep(
     if (retryAt <= now) return { kind: 'begin', tick, cursor };
     until = Math.min(until, retryAt);
   }
-  if (!hasRoom || ticks.size >= concurrency) return { kind: 'wait', until };
+  if (!hasRoom || ticks.size >= concurrency) return { kind: 'wait', until, isBlocked: true };
   const step = stepInGap(policy, cursor, local) ?? stepOnSchedule(policy, cursor, now);
   if (step.kind === 'wait') return { kind: 'wait', until: Math.min(until, step.until) };
   // `runNow` may have requested the same time.

@@ -5,16 +5,19 @@ import { backoffMs } from '../../lib/backoff.js';
 import { formatPaddedId } from '../../lib/ids.js';
 import { toDate } from '../../lib/this-process.js';
 import { type Context, type Operation, runUntil } from '../context.js';
-import { CoordinationError } from '../errors.js';
+import { CoordinationError, timedOut } from '../errors.js';
 import { Lease } from '../lease.js';
 import { isModifiedAt, type Operations, prefixRange } from '../values.js';
 import { createLabel } from './holder.js';
 import { Attempt, type JobRun } from './job-attempt.js';
 import {
   describeRange,
+  failuresOf,
+  handoversOf,
   MAX_FAILED_TICKS,
   MAX_SKEW_MS,
   nextStep,
+  overdueAt,
   type Policy,
   restoreStep,
   skipTo,
@@ -67,6 +70,8 @@ export class JobRunner extends Participant {
    * mod revision of the tick's record.
    */
   #backoffEnds = new Map<number, number>();
+  /** The wall-clock time (ms) of the last report of an overdue tick. */
+  #overdueReportedAt = -Infinity;
   #lastRevision = 0;
   #lastLease: string | undefined;
   /**
@@ -188,12 +193,42 @@ export class JobRunner extends Participant {
     this.#newSince = undefined;
     this.#reportDisagreements(cursor, now);
     this.#updateBackoffs(state);
-    return nextStep(policy, state, cursor, {
+    const step = nextStep(policy, state, cursor, {
       now,
       movedAt: toWallTime(this.#movedAt),
       running: [...this.#attempts].map(({ tick }) => tick),
       retryAt: (revision) => toWallTime(this.#backoffEnds.get(revision) ?? -Infinity),
     });
+    if (step.kind !== 'wait' || !step.isBlocked) return step;
+    return { ...step, until: Math.min(step.until, this.#reportOverdue(cursor, now)) };
+  }
+
+  /**
+   * Reports that an attempt of this replica keeps a tick from beginning, at most once per tick and
+   * WARNING_INTERVAL_MS. Returns the time of the next report.
+   */
+  #reportOverdue(cursor: Cursor, now: number): number {
+    const { policy, context, name } = this;
+    const [oldest] = this.#attempts;
+    if (oldest === undefined) return Infinity;
+    const { startedAt, fields } = oldest;
+    const nextReportAt = () => {
+      const reportedAt = Math.min(this.#overdueReportedAt, now);
+      const since = Math.max(startedAt.getTime(), cursor.time, reportedAt);
+      return Math.max(overdueAt(policy, since), reportedAt + WARNING_INTERVAL_MS);
+    };
+    if (now >= nextReportAt()) {
+      this.#overdueReportedAt = now;
+      const err = timedOut(
+        `tick ${formatTime(policy.ticks.next(cursor))} is overdue, because tick ` +
+          `${formatTime(oldest.tick)} has been running since ${startedAt.toISOString()}: ` +
+          'if the work can hang, set maxRunMs',
+      );
+      const { tick, attempt } = fields;
+      context.logger.warn({ job: name, tick, attempt, err }, 'a running tick delays the next one');
+      this.#notify(err, tick);
+    }
+    return nextReportAt();
   }
 
   #reportDisagreements(cursor: Stored<Cursor>, now: number): void {
@@ -228,9 +263,10 @@ export class JobRunner extends Participant {
     const backoff = { firstMs, maxMs: Math.max(firstMs, MAX_BACKOFF_MS) };
     const before = this.#backoffEnds;
     this.#backoffEnds = new Map();
-    for (const [tick, { attempts, isHandedOver, writer, modRevision }] of ticks) {
+    for (const [tick, record] of ticks) {
+      const { attempts, isHandedOver, writer, modRevision } = record;
       if (runs.has(tick) || attempts === 0 || isHandedOver) continue;
-      const waitMs = backoffMs(backoff, attempts - 1);
+      const waitMs = backoffMs(backoff, failuresOf(this.policy, record) - 1);
       const extraMs = writer === this.#lastLease ? SAME_REPLICA_BACKOFF_MS : 0;
       const end = before.get(modRevision) ?? this.context.clock.now() + waitMs + extraMs;
       this.#backoffEnds.set(modRevision, end);
@@ -267,10 +303,16 @@ export class JobRunner extends Participant {
     const lease = await Lease.reuse(operation, policy.ttlMs, this.localName);
     const tick = toDate(step.tick);
     const key = tickKey(keys.runs, step.tick);
-    const { attempts = 0, isHandedOver, error } = state.ticks.get(step.tick) ?? {};
+    const record = state.ticks.get(step.tick);
+    const { attempts = 0, isHandedOver, error } = record ?? {};
+    const earlierHandovers = handoversOf(record ?? {});
     const hasCrashed = attempts > 0 && error === undefined && !isHandedOver;
     const writes = [
-      putRecord(keys.ticks, step.tick, { attempts: attempts + 1, writer: lease.id }),
+      putRecord(keys.ticks, step.tick, {
+        attempts: attempts + 1,
+        earlierHandovers,
+        writer: lease.id,
+      }),
       opPut(key, createLabel(context), { lease: lease.leaseId }),
       ...(hasCrashed ? [this.#putFailure(state, step.tick, NO_RESULT)] : []),
     ];
@@ -301,13 +343,14 @@ export class JobRunner extends Participant {
     // A tick in the future was run by a replica with a wrong clock.
     const completed = state.lastSuccess?.tick;
     const isPlausible = Number(completed) < context.process.unixMs() + MAX_SKEW_MS;
-    const attempt = new Attempt(this, lease, {
+    const claim = {
       key,
       token: run.createRevision,
       tick,
       lastCompletedTick: isPlausible ? completed : undefined,
       attempt: attempts + 1,
-    });
+    };
+    const attempt = new Attempt(this, lease, claim, earlierHandovers);
     this.#lastLease = lease.id;
     this.#attempts.add(attempt);
     void attempt.run().then(() => {

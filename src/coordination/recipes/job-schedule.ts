@@ -1,18 +1,74 @@
 import { isDate } from 'node:util/types';
 import { asError } from '../../lib/errors.js';
+import { is, isObject, rule } from '../../lib/options.js';
 import { toDate } from '../../lib/this-process.js';
+import { checkArgument, checkOptions } from '../arguments.js';
 import { badArgument, CoordinationError } from '../errors.js';
+import { loadCroner } from './croner.cjs';
 import { type Cursor, formatTime, type Position } from './job-state.js';
 
-/** A schedule is a function, so two schedules are compared by their next few ticks. */
+/** A schedule can be a function, so two schedules are compared by their next few ticks. */
 const COMPARED_TICKS = 3;
 const MAX_CACHED_TICKS = 16;
 
 /**
- * Returns the first tick that is later than `after`, or null if there is none. The result must
- * depend only on `after`. All replicas must have the same schedule, including its time zone.
+ * The times at which a job runs. All replicas must have the same schedule. A function returns the
+ * first tick that is later than `after`, or null if there is none. Its result must depend only on
+ * `after`.
  */
-export type Schedule = (after: Date) => Date | null;
+export type Schedule =
+  | {
+      /** A cron expression, such as `0 3 * * *`. With six fields, the first one is the second. */
+      readonly cron: string;
+      /** An IANA time zone, such as `Europe/Berlin`. Default: `UTC`, not the host's time zone. */
+      readonly timezone?: string | undefined;
+    }
+  | {
+      /** The ticks are the multiples of this number of milliseconds since 1970. */
+      readonly everyMs: number;
+    }
+  | ((after: Date) => Date | null);
+
+type NextTick = (after: Date) => Date | null;
+
+const SCHEDULE = rule('{ cron, timezone }, { everyMs } or a function', isObject);
+const CRON = {
+  cron: is.defined(is.string),
+  // For an empty name, croner would use the time zone of the host.
+  timezone: rule('the name of a time zone', (value) => typeof value === 'string' && value !== ''),
+};
+const INTERVAL = { everyMs: is.defined(is.integerFrom(1)) };
+
+/** @throws CoordinationError COORDINATION_BAD_ARGUMENT */
+function toFunction(schedule: Schedule): NextTick {
+  if (typeof schedule === 'function') return schedule;
+  checkArgument('the schedule of job', schedule, SCHEDULE);
+  const isCron = 'cron' in schedule;
+  const isInterval = 'everyMs' in schedule;
+  if (isCron === isInterval) throw badArgument('a schedule must have either cron or everyMs');
+  checkOptions('this schedule', schedule, isCron ? CRON : INTERVAL);
+  try {
+    const next = isCron
+      ? cronTicks(schedule.cron, schedule.timezone)
+      : multiplesOf(schedule.everyMs);
+    // This call also checks the time zone.
+    if (!Number.isFinite(next(toDate(0))?.getTime())) throw new Error('it has no tick');
+    return next;
+  } catch (thrown) {
+    const { message } = asError(thrown);
+    throw badArgument(`the schedule ${JSON.stringify(schedule)} is invalid: ${message}`);
+  }
+}
+
+function cronTicks(expression: string, timezone = 'UTC'): NextTick {
+  const { Cron } = loadCroner();
+  const cron = new Cron(expression, { timezone });
+  return (after) => cron.nextRun(after);
+}
+
+function multiplesOf(ms: number): NextTick {
+  return (after) => toDate((Math.floor(after.getTime() / ms) + 1) * ms);
+}
 
 /**
  * The ticks of a schedule, in milliseconds since 1970. All methods throw COORDINATION_BAD_ARGUMENT
@@ -21,8 +77,11 @@ export type Schedule = (after: Date) => Date | null;
 export class Ticks {
   /** A cron library can take a millisecond per tick, and each step asks for the same ticks. */
   readonly #cache = new Map<number, number>();
+  readonly #nextTick: NextTick;
 
-  constructor(private readonly schedule: Schedule) {}
+  constructor(schedule: Schedule) {
+    this.#nextTick = toFunction(schedule);
+  }
 
   /** Returns the first tick after `time`, or Infinity if the schedule has ended. */
   after(time: number): number {
@@ -76,7 +135,7 @@ export class Ticks {
   #compute(time: number): number {
     let tick: unknown;
     try {
-      tick = this.schedule(toDate(time));
+      tick = this.#nextTick(toDate(time));
     } catch (cause) {
       const message = `the schedule threw an error: ${asError(cause).message}`;
       throw new CoordinationError('COORDINATION_BAD_ARGUMENT', message, { cause });

@@ -5,7 +5,8 @@ import type { CallOptions, KeyValue } from '../../client/types.js';
 import { formatPaddedId } from '../../lib/ids.js';
 import { is, type Rule } from '../../lib/options.js';
 import { toDate } from '../../lib/this-process.js';
-import { decodeValue, isCreatedAt } from '../values.js';
+import { CoordinationError } from '../errors.js';
+import { decodeValue, ifCreatedAt, isCreatedAt } from '../values.js';
 import { RESERVED, RUN_KEYS } from './own-keys.js';
 
 /*
@@ -41,6 +42,9 @@ const CLOCK_TOLERANCE_MS = 2_000;
  * suggests the same amount.
  */
 const RESTORE_BUMP = 1_000_000_000;
+
+/** There is a limit because each replica reads all pending ticks after each change. */
+const MAX_PENDING_TICKS = 1_000;
 
 export const NO_RESULT = 'the process that ran the tick ended or lost its lease';
 
@@ -90,10 +94,14 @@ export interface TickStatus {
 }
 
 /** The stored state of a pending or failed tick. */
-interface TickRecord {
+export interface TickRecord {
   readonly attempts: number;
   /** Whether `close()` has interrupted the last attempt. The next one then needs no backoff. */
   readonly isHandedOver?: boolean | undefined;
+  /** How many of the attempts before the last one `close()` has interrupted. */
+  readonly earlierHandovers?: number | undefined;
+  /** Whether the last attempt has thrown an UnrecoverableError. */
+  readonly isUnrecoverable?: boolean | undefined;
   /** An ID by which a replica recognizes a record that it has written. */
   readonly writer: string;
   /** Why the last attempt failed. Absent if that attempt has not reported a result. */
@@ -179,6 +187,20 @@ export function tickKey(prefix: string, tick: number): string {
 
 export function putRecord(prefix: string, tick: number, record: TickRecord) {
   return opPut(tickKey(prefix, tick), JSON.stringify(record));
+}
+
+/**
+ * Returns a transaction that makes a tick pending, and whose comparison fails if it already is.
+ * @throws CoordinationError COORDINATION_CONFLICT
+ */
+export function requestTick(name: string, { ticks }: JobState, tick: number) {
+  if (ticks.size >= MAX_PENDING_TICKS) {
+    const message = `job ${name} has ${ticks.size} pending ticks: wait until some have run`;
+    throw new CoordinationError('COORDINATION_CONFLICT', message, { retryable: true });
+  }
+  const keys = jobKeys(name);
+  const record = putRecord(keys.ticks, tick, { attempts: 0, writer: '' });
+  return ifCreatedAt(tickKey(keys.ticks, tick), 0, record, opDelete(tickKey(keys.failed, tick)));
 }
 
 /**

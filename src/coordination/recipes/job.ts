@@ -1,13 +1,11 @@
 import { isDate } from 'node:util/types';
-import { opDelete } from '../../client/messages.js';
 import { rule } from '../../lib/options.js';
 import { toDate } from '../../lib/this-process.js';
 import { checkArgument, checkCall } from '../arguments.js';
 import type { CloseOptions } from '../closing.js';
 import { type Context, type Operation, run, untilClosed } from '../context.js';
-import { badArgument, CoordinationError } from '../errors.js';
+import { badArgument } from '../errors.js';
 import type { Call } from '../types.js';
-import { ifCreatedAt } from '../values.js';
 import type { JobRun } from './job-attempt.js';
 import { JOB, type JobOptions, toPolicy } from './job-policy.js';
 import { JobRunner } from './job-runner.js';
@@ -16,10 +14,9 @@ import {
   deleteAll,
   formatTime,
   type JobState,
-  putRecord,
   readFailed,
   readState,
-  tickKey,
+  requestTick,
 } from './job-state.js';
 import { type JobStatus, readJobStatus } from './job-status.js';
 
@@ -27,9 +24,6 @@ import { type JobStatus, readJobStatus } from './job-status.js';
  * The public interface of a job. job-state.ts defines its keys, job-policy.ts decides what happens
  * next, job-runner.ts carries that out, and job-attempt.ts calls the application's work.
  */
-
-/** There is a limit because each replica reads all pending ticks after each change. */
-const MAX_PENDING_TICKS = 1_000;
 
 const RENAMED = { timeoutMs: 'maxRunMs', overlap: "catchUp: 'latest' or 'all'" };
 
@@ -52,7 +46,7 @@ export class Job implements AsyncDisposable {
     for (const [old, replacement] of Object.entries(RENAMED)) {
       if (old in Object(options)) throw badArgument(`option ${old} of job is now ${replacement}`);
     }
-    checkCall('job', { name, schedule, work }, options, JOB);
+    checkCall('job', { name, work }, options, JOB);
     this.#runner = new JobRunner(context, name, work, toPolicy(schedule, options));
     this.#context = untilClosed(context);
   }
@@ -151,19 +145,9 @@ export class Job implements AsyncDisposable {
     return this.close();
   }
 
-  async #makePending(
-    operation: Operation,
-    { cursor, ticks }: JobState,
-    time: number,
-  ): Promise<void> {
-    const { keys, name, closed } = this.#runner;
-    if (cursor === undefined) closed.throwIfAborted();
-    if (ticks.size >= MAX_PENDING_TICKS) {
-      const message = `job ${name} has ${ticks.size} pending ticks: wait until some have run`;
-      throw new CoordinationError('COORDINATION_CONFLICT', message, { retryable: true });
-    }
-    const record = putRecord(keys.ticks, time, { attempts: 0, writer: '' });
-    const deletion = opDelete(tickKey(keys.failed, time));
-    await operation.txn(ifCreatedAt(tickKey(keys.ticks, time), 0, record, deletion));
+  async #makePending(operation: Operation, state: JobState, time: number): Promise<void> {
+    const { localName, closed } = this.#runner;
+    if (state.cursor === undefined) closed.throwIfAborted();
+    await operation.txn(requestTick(localName, state, time));
   }
 }

@@ -8,6 +8,7 @@ import { type Context, type Operation, runUntil, setCoarseTimer, untilClosed } f
 import { CoordinationError, hasCode, hasWaitedTooLong, leaseLost } from '../errors.js';
 import { Lease } from '../lease.js';
 import { outlastRefusals } from '../retry.js';
+import { unlessNested } from '../self-waits.js';
 import type { Call, Holder } from '../types.js';
 import { ifCreatedAt } from '../values.js';
 import { Wait } from '../wait.js';
@@ -90,8 +91,11 @@ interface Wanted {
   readonly permits: number;
   /** Whether any number of such clients can own the lock together. */
   readonly isShared?: boolean;
-  /** Whether the lock protects work that ends by itself, which `close()` gives time to finish. */
-  readonly isFinite?: boolean;
+  /**
+   * The kind of callback that the lock protects, if any. `close()` gives finite work time to
+   * finish, and aborts endless work at once.
+   */
+  readonly work?: 'finite' | 'endless';
 }
 
 export function exclusiveLock(name: string): Wanted {
@@ -101,7 +105,8 @@ export function exclusiveLock(name: string): Wanted {
 
 /**
  * A lock that has been acquired. Locks are not reentrant: a second call of `lock` with the same
- * name waits until this lock is released, even if the call comes from the same process.
+ * name waits until this lock is released, even if the call comes from the same process. If the
+ * callback that holds the lock awaits that call, the call fails with `COORDINATION_CONFLICT`.
  */
 export class Lock implements AsyncDisposable {
   /** The name under which the lock was acquired. */
@@ -139,7 +144,7 @@ export class Lock implements AsyncDisposable {
    */
   constructor(
     context: Context,
-    { name, isFinite }: Pick<Wanted, 'name' | 'isFinite'>,
+    { name, work }: Pick<Wanted, 'name' | 'work'>,
     lease: Lease,
     position: Pick<QueuePosition, 'key' | 'createRevision' | 'revision'>,
     release: Queued['release'] = () => lease.close().then(() => false),
@@ -150,6 +155,7 @@ export class Lock implements AsyncDisposable {
     this.ownLease = lease;
     this.#release = release;
     const { closing } = context;
+    const isFinite = work === 'finite';
     const stop = () => this.#stop.abort(closing.begun.reason);
     const cancelGrace = closing.afterGrace(stop);
     const removeListener = isFinite ? undefined : onAbort(closing.interrupted, stop);
@@ -164,7 +170,8 @@ export class Lock implements AsyncDisposable {
       removeListener?.();
       this.#stop.abort(lease.signal.reason);
     });
-    closing.waitFor({ name: context.prefix + name, isFinite }, lease.signal);
+    const isManual = work === undefined;
+    closing.waitFor({ name: context.prefix + name, isFinite, isManual }, lease.signal);
   }
 
   /** The lease of `key`. Other keys with this lease are deleted when the lock ends. */
@@ -175,8 +182,8 @@ export class Lock implements AsyncDisposable {
 
   /**
    * Fires when the work that the lock protects must stop. The reason is `COORDINATION_LEASE_LOST`
-   * if the lock was lost or released, or if its lease may expire soon. The reason is
-   * `COORDINATION_CLOSED` if the coordinator is closing and is waiting for the lock to be released.
+   * if the lock was lost, or if its lease may expire soon. The reason is `COORDINATION_CLOSED` if
+   * you have released the lock, or if the coordinator is closing and is waiting for the release.
    */
   get signal(): AbortSignal {
     // Read the lease's signal for its side effect: the getter checks whether the lease's deadline
@@ -279,7 +286,7 @@ export async function withLock<R>(
   options?: LockOptions,
 ): Promise<R> {
   checkCall('withLock', { work });
-  const held = await lock(context, 'withLock', { ...exclusiveLock(name), isFinite: true }, options);
+  const held = await lock(context, 'withLock', { ...exclusiveLock(name), work: 'finite' }, options);
   try {
     const result = await supervise(
       context,
@@ -395,11 +402,14 @@ export function acquire(
   wanted: Wanted,
   options: LockOptions = {},
 ): Promise<Lock> {
-  const { name, permits, isShared } = wanted;
+  const { name, permits, isShared, blockers, work } = wanted;
   const wait = new Wait(context, options, `${name} was not free`);
-  return wait.inTurn(`lock ${context.prefix}${name}`, isShared ? Infinity : permits, () =>
-    contend(context, wait, wanted, options),
-  );
+  const inTurn = () =>
+    wait.inTurn(`lock ${context.prefix}${name}`, isShared ? Infinity : permits, () =>
+      contend(context, wait, wanted, options),
+    );
+  if (permits > 1 || work === 'endless') return inTurn();
+  return unlessNested(context, wait, name, (operation) => lockHolder(operation, blockers), inTurn);
 }
 
 async function contend(

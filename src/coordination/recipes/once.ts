@@ -9,6 +9,7 @@ import { type Context, type Operation, run, type SharedLease, untilClosed } from
 import { CoordinationError } from '../errors.js';
 import { DEFAULT_TTL_MS, Lease } from '../lease.js';
 import { outlastRefusals } from '../retry.js';
+import { unlessNested } from '../self-waits.js';
 import { attachTo, obtainSharedLease, remainingMs, renewSharedLease } from '../shared-leases.js';
 import type { Call, Holder } from '../types.js';
 import { isCreatedAt, isModifiedAt } from '../values.js';
@@ -83,9 +84,11 @@ export async function once<R>(
 ): Promise<OnceResult<R>> {
   checkCall('once', { name: key, work }, options, ONCE);
   const { keepMs = Infinity } = options;
-  const claimed = await claimUnlessDone(context, key, keepMs, options).catch((thrown: unknown) =>
-    rethrowWithHolder(context, thrown, options, (operation) => claimHolder(operation, key)),
-  );
+  const wait = new Wait(context, options, `another client has not finished the work for ${key}`);
+  const findHolder = (operation: Operation) => claimHolder(operation, key);
+  const claimed = await unlessNested(context, wait, key, findHolder, () =>
+    claimUnlessDone(context, wait, key, keepMs, options),
+  ).catch((thrown: unknown) => rethrowWithHolder(context, thrown, options, findHolder));
   if (claimed === null) return { ran: false };
   const { lock } = claimed;
   void keepRecordLease(untilClosed(context), claimed, keepMs);
@@ -132,11 +135,11 @@ interface Claimed {
 /** Waits until this client has claimed the work. Returns null if the work is already done. */
 async function claimUnlessDone(
   context: Context,
+  wait: Wait,
   key: string,
   keepMs: number,
   options: OnceOptions,
 ): Promise<Claimed | null> {
-  const wait = new Wait(context, options, `another client has not finished the work for ${key}`);
   const { ttlMs = DEFAULT_TTL_MS } = options;
   const name = `once ${context.prefix}${key}`;
   if (context.queues.has(name)) {
@@ -240,7 +243,7 @@ async function tryToClaim(
   const [kv] = rangeResult(responses.at(-1));
   if (kv?.lease !== leaseId || lease.signal.aborted) return undefined;
   const position = { ...kv, revision: header.revision };
-  return new Lock(context, { name: key, isFinite: true }, lease, position);
+  return new Lock(context, { name: key, work: 'finite' }, lease, position);
 }
 
 /**

@@ -3,9 +3,10 @@ import { asError } from '../../lib/errors.js';
 import { onAbort } from '../../lib/on-abort.js';
 import type { CloseOptions } from '../closing.js';
 import { type Context, runUntil, setTimer, type Task, untilClosed } from '../context.js';
-import { badArgument, CoordinationError } from '../errors.js';
+import { badArgument, CoordinationError, isUnrecoverable } from '../errors.js';
 import type { Lease } from '../lease.js';
 import { retry } from '../retry.js';
+import { closeFromApplication, trackWork } from '../self-waits.js';
 import { RESERVED } from './own-keys.js';
 
 /* Code shared by the recipes that call the application's functions. */
@@ -90,7 +91,7 @@ export function createClaim<Fields>(lease: Lease, signals: WorkSignals, fields: 
  * coordinator is closing.
  */
 export function isAbort(thrown: unknown, { aborted, reason }: AbortSignal): boolean {
-  if (!aborted) return false;
+  if (!aborted || isUnrecoverable(thrown)) return false;
   if (thrown === reason) return true;
   if (thrown instanceof CoordinationError) return thrown.code === 'COORDINATION_CLOSED';
   // Libraries wrap the reason in errors of their own.
@@ -115,7 +116,15 @@ export async function supervise<R>(
   const { kind, name, ...details } = message;
   const subject = { [kind]: name, ...details };
   const part = details.item ?? details.tick?.toISOString();
-  const release = closing.waitFor({ name: part ? `${name}/${part}` : name }, closing.ended);
+  const holds = part ? `${name}/${part}` : name;
+  const releaseHold = closing.waitFor({ name: holds }, closing.ended);
+  const tracked = trackWork(holds, { token: details.token, closing });
+  const removeListener = onAbort(closing.ended, tracked.end);
+  const release = (): void => {
+    removeListener();
+    tracked.end();
+    releaseHold();
+  };
   const cleanUps: (() => void)[] = [];
   const cleanUp = (): void => {
     for (const one of cleanUps.splice(0)) one();
@@ -128,7 +137,7 @@ export async function supervise<R>(
     const fields = { ...subject, reason: asError(stop.reason).message, afterMs: SLOW_STOP_MS };
     logger.warn(fields, 'work is still running after its abort signal has fired');
   });
-  const call = async () => work();
+  const call = () => tracked.call(work);
   const working = workChannel.hasSubscribers ? workChannel.tracePromise(call, message) : call();
   try {
     return await new Promise((resolve, reject) => {
@@ -190,7 +199,7 @@ export abstract class Participant {
   abstract onFailure(error: Error): void;
 
   close(options?: CloseOptions): Promise<void> {
-    return this.context.closing.close(options);
+    return closeFromApplication(this.context, options);
   }
 
   /** Repeats `round` until the participant is closed, with a backoff after a failure. */
@@ -203,7 +212,8 @@ export abstract class Participant {
   }
 
   /**
-   * Retries `attempt` until it succeeds or `signal` fires. Never rejects.
+   * Retries `attempt` until it succeeds, throws an UnrecoverableError, or `signal` fires. Never
+   * rejects.
    * @param onFailure receives each failure that is not caused by `signal`
    */
   async repeatUntilDone(
@@ -213,11 +223,12 @@ export abstract class Participant {
   ): Promise<void> {
     const report = (thrown: unknown): void => {
       if (!isAbort(thrown, signal)) onFailure(asError(thrown));
+      if (isUnrecoverable(thrown)) throw thrown;
     };
     try {
       await retry({ context: this.context, signal }, BACKOFF, attempt, report);
     } catch (thrown) {
-      if (!signal.aborted) throw thrown;
+      if (!signal.aborted && !isUnrecoverable(thrown)) throw thrown;
     }
   }
 }

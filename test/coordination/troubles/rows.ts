@@ -1,9 +1,9 @@
 /* The rows of the table. Recipes use the name `name`, and data use other keys. */
 import assert from 'node:assert/strict';
 import type * as api from '../../../src/client.js';
+import { UnrecoverableError } from '../../../src/client.js';
 import { keyOf, KVService, opPut, type RemoteClient } from '../../../src/etcd.js';
 import { onAbort } from '../../../src/lib/on-abort.js';
-import { every } from '../support.js';
 import type { Stage } from './stage.js';
 
 type Send = (options: api.Call) => Promise<unknown>;
@@ -229,10 +229,30 @@ async function verified<T extends Running>(running: T): Promise<T> {
   return running;
 }
 
+/** A job that must run each tick only once. */
+function jobRow(outcome: () => unknown): BackgroundRow {
+  return background((stage) => {
+    const ticks: number[] = [];
+    const schedule = { everyMs: stage.gateway ? 100 : 1_000 };
+    const run = ({ tick }: api.JobRun) => {
+      ticks.push(tick.getTime());
+      return outcome();
+    };
+    stage.keep(stage.coordinator.job('name', schedule, run, { ttlMs: stage.ttlMs }));
+    return {
+      async verify() {
+        const { length } = ticks;
+        await stage.until('a tick runs', () => ticks.length > length);
+        assert.deepEqual(ticks, [...new Set(ticks)]);
+      },
+    };
+  });
+}
+
 const CURSOR = 'name/@raftkv/job/active/cursor';
 
 async function idleJob(stage: Stage): Promise<api.Job> {
-  const job = stage.keep(stage.coordinator.job('name', every(HOUR_MS), () => undefined));
+  const job = stage.keep(stage.coordinator.job('name', { cron: '0 * * * *' }, () => undefined));
   await stage.until('the job exists', async () => (await versionOf(stage, CURSOR)) > 0);
   return job;
 }
@@ -344,24 +364,24 @@ const coordinator: Rows<api.Coordinator> = {
       coordinator.once('name', () => 0, options),
     ),
   },
-  job: background((stage) => {
-    const ticks: number[] = [];
-    const schedule = every(stage.gateway ? 100 : 1_000);
-    stage.keep(
-      stage.coordinator.job('name', schedule, ({ tick }) => ticks.push(tick.getTime()), {
-        ttlMs: stage.ttlMs,
-      }),
-    );
+  job: {
+    succeeding: jobRow(() => undefined),
+    unrecoverable: jobRow(() => Promise.reject(new UnrecoverableError('no account'))),
+  },
+  assign: background(assign),
+  lead: background((stage) => {
+    const { verify, claims, resource } = lead(stage);
+    assert.equal(resource.isLeader, false);
     return {
       async verify() {
-        const { length } = ticks;
-        await stage.until('a tick runs', () => ticks.length > length);
-        assert.deepEqual(ticks, [...new Set(ticks)]);
+        assert.equal(resource.isLeader, claims.at(-1)?.signal.aborted === false);
+        await verify();
+        const { key, token } = claims.at(-1)!;
+        assert.equal(resource.isLeader, true);
+        assert.equal((await stage.store.client.get(key)).kvs[0]?.createRevision, token);
       },
     };
   }),
-  assign: background(assign),
-  lead: background(lead),
   leader: background((stage) => {
     const leader = latest(stage, (signal) => stage.coordinator.leader('election', { signal }));
     return seesChanges(stage, () => leader()?.value, 'election/1', 1n);

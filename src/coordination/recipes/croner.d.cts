@@ -1,0 +1,3 @@
+import type * as Croner from 'croner';
+
+export function loadCroner(): typeof Croner;
