@@ -4,7 +4,12 @@ import { Deadlines } from '../lib/deadlines.js';
 import { asError, withCaller } from '../lib/errors.js';
 import { is, type Rules } from '../lib/options.js';
 import type { Random } from '../lib/random.js';
-import { AuthService, type ResponseHeader } from '../rpc/generated/etcdserverpb.js';
+import {
+  AuthService,
+  KVService,
+  type RangeRequest,
+  type ResponseHeader,
+} from '../rpc/generated/etcdserverpb.js';
 import type { Input } from '../rpc/message.js';
 import type { Method } from '../rpc/service.js';
 import { Status } from '../rpc/status.js';
@@ -25,6 +30,7 @@ import {
   toClientError,
   unlessLate,
 } from './errors.js';
+import { SharedGets } from './shared-gets.js';
 import type { Answer, CallOptions, Login, Token } from './types.js';
 
 /** The backoff between attempts while no member has a leader. An election takes about a second. */
@@ -93,6 +99,7 @@ interface Request<T> {
 export class Calls {
   #retryBudget = MAX_RETRY_BUDGET;
   readonly #timeouts: Deadlines;
+  readonly #sharedGets = new Map<Channel, SharedGets>();
 
   constructor(
     readonly clock: TimeoutClock,
@@ -102,6 +109,9 @@ export class Calls {
     private readonly commandTimeoutMs: () => number,
   ) {
     this.#timeouts = new Deadlines(clock);
+    for (const { channel } of endpoints.all) {
+      this.#sharedGets.set(channel, new SharedGets(channel, clock, this.#timeouts));
+    }
   }
 
   /**
@@ -124,6 +134,7 @@ export class Calls {
       waitForReady = false,
     } = options;
     const bytes = method.request.encode(message);
+    const get = toGet(method, message);
     const { all } = this.endpoints;
     const canFailOver = all.length > 1 || (waitForReady && all[0]?.channel.reconnect !== undefined);
     const isLimited = !options.isUrgent && !method.blocking;
@@ -138,6 +149,8 @@ export class Calls {
       isMovable: isIdempotent && waitForReady,
       splitsTime: isIdempotent && canFailOver,
       send: async (channel, call) => {
+        const shared = get && this.#sharedGets.get(channel)?.get(call, get);
+        if (shared) return withHeader((await shared) as Response);
         const response = await (method.clientStreams
           ? sendOnStream(channel, call, bytes)
           : channel.unary(call, bytes));
@@ -330,6 +343,12 @@ export class Authenticator {
       throw failure;
     }
   }
+}
+
+/** Returns a copy of the request if it reads a single key. */
+function toGet({ path }: Route, message: unknown): Input<RangeRequest> | undefined {
+  const range = message as Input<RangeRequest>;
+  return path === KVService.Range.path && !range.rangeEnd ? { ...range } : undefined;
 }
 
 function canRepeat(thrown: unknown): thrown is ClientError {

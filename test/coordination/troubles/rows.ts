@@ -288,7 +288,15 @@ async function leaseWithKey(stage: Stage): Promise<api.Lease> {
 }
 
 const coordinator: Rows<api.Coordinator> = {
-  get: read(({ coordinator }, options) => coordinator.get('old/1', options)),
+  get: {
+    single: read(({ coordinator }, options) => coordinator.get('old/1', options)),
+    shared: read(async ({ coordinator }, options) => {
+      const gets = ['old/1', 'old/2', 'old/1'].map((key) => coordinator.get(key, options));
+      await Promise.allSettled(gets);
+      // The first get is sent alone.
+      assert.notEqual((await gets[1])?.key, 'old/1');
+    }),
+  },
   list: read(({ coordinator }, options) => coordinator.list('old/', { ...options, pageSize: 1 })),
   keys: read(({ coordinator }, options) => coordinator.keys('old/', { ...options, pageSize: 1 })),
   scan: read(async ({ coordinator }, options) => {

@@ -1,0 +1,91 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { KVService } from '../../src/etcd.js';
+import { codeOf, watched, world } from '../coordination/support.js';
+import { settle } from '../manual-clock.js';
+
+const KEYS = Array.from({ length: 100 }, (_, index) => `k${index}`);
+
+async function filled() {
+  const here = await world();
+  for (const key of KEYS.slice(1)) await here.cluster.client.put(key, `value of ${key}`);
+  const joined = here.join();
+  const getAll = (keys = KEYS) => Promise.all(keys.map((key) => joined.client.get(key)));
+  return { ...here, ...joined, getAll };
+}
+
+test('concurrent gets share a request, and have the same responses as single gets', async () => {
+  const { client, channel, getAll } = await filled();
+  const single = [];
+  for (const key of KEYS) single.push(await client.get(key));
+  assert.deepEqual(channel.requests, Array(100).fill('Range'));
+  for (let round = 0; round < 50; round++) {
+    channel.requests.length = 0;
+    assert.deepEqual(await getAll(), single);
+  }
+  assert.deepEqual(channel.requests, ['Range', 'Txn']);
+});
+
+test('a refused get does not fail the others', async () => {
+  const { client } = await filled();
+  const revisions = [0, 0, 1e9, 1];
+  const gets = revisions.map((revision) =>
+    client.get('k1', { revision }).then(({ count }) => count, codeOf),
+  );
+  assert.deepEqual(await Promise.all(gets), [1, 1, 'CLIENT_REJECTED', 0]);
+});
+
+test('each get keeps its timeout and its signal', async () => {
+  const { clock, client, channel } = await filled();
+  channel.fate = () => 'stuck';
+  const controller = new AbortController();
+  const calls = [{}, { timeoutMs: 100 }, { timeoutMs: 60_000 }, { signal: controller.signal }];
+  const [, ...gets] = calls.map((call) => watched(client.get('k1', {}, call)));
+  const codes = () => gets.map(({ error }) => error && codeOf(error));
+  await clock.run(10);
+  controller.abort();
+  await settle();
+  assert.deepEqual(codes(), [undefined, undefined, 'CLIENT_ABORTED']);
+  await clock.run(89);
+  assert.equal(codes()[0], undefined);
+  await clock.run(2);
+  assert.equal(codes()[0], 'CLIENT_TIMEOUT');
+  await clock.run(59_000);
+  assert.equal(codes()[1], undefined);
+  await clock.run(1_000);
+  assert.equal(codes()[1], 'CLIENT_TIMEOUT');
+});
+
+test('the gets of a slow request are sent alone', async () => {
+  const { clock, channel, getAll } = await filled();
+  channel.fate = (method) => (method === 'Txn' ? 'stuck' : 'done');
+  const all = watched(getAll());
+  await clock.run(1_001);
+  assert.equal(all.value?.length, 100);
+});
+
+test('serializable gets do not share a request with linearizable ones', async (t) => {
+  const { client, channel } = await filled();
+  const unary = t.mock.method(channel, 'unary');
+  const kinds = [false, true, false, true, false];
+  await Promise.all(kinds.map((serializable) => client.get('k1', { serializable })));
+  const sent = unary.mock.calls.slice(1).map(({ arguments: [call, bytes] }) => {
+    const { success } = KVService.Txn.request.decode(Buffer.from(bytes));
+    return [
+      call.requireLeader,
+      ...success.map(
+        ({ request }) => request?.case === 'requestRange' && request.value.serializable,
+      ),
+    ].join();
+  });
+  assert.deepEqual(sent, ['false,true,true', 'true,false,false']);
+});
+
+test('gets of large values stop sharing, and those of small values resume it', async () => {
+  const { client, channel, getAll } = await filled();
+  await client.put('large', Buffer.alloc(200_000));
+  for (const [key, last] of Object.entries({ large: 'Range', k1: 'Txn' })) {
+    for (let round = 0; round < 2; round++) await getAll([key, key, key]);
+    assert.equal(channel.requests.at(-1), last);
+  }
+});
