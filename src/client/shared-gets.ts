@@ -3,13 +3,11 @@ import type { Deadlines } from '../lib/deadlines.js';
 import { onAbort } from '../lib/on-abort.js';
 import { KVService, type RangeRequest, type RangeResponse } from '../rpc/generated/etcdserverpb.js';
 import type { Input } from '../rpc/message.js';
-import { Status } from '../rpc/status.js';
+import { EtcdError, Status } from '../rpc/status.js';
 import { type Channel, type ChannelCall, ChannelError } from './channel.js';
 
-/** The default of `--max-txn-ops`. */
-const MAX_SHARED_GETS = 128;
-/** The limit while the sizes of the values are unknown. */
-const FIRST_SHARED_GETS = 16;
+/** More would save little, and the values can turn out to be large. */
+const MAX_SHARED_GETS = 32;
 /** A larger response saves little per byte, and would delay its small values. */
 const MAX_SHARED_BYTES = 256 * 1024;
 /** The gets are also sent alone after this time, or after half of their shortest timeout. */
@@ -32,15 +30,15 @@ interface Get {
  * request costs far more than a key. A get never joins a request that has been sent, so it stays
  * linearizable.
  *
- * Only successes are shared. If a transaction fails or is slow, each of its gets is sent alone, and
- * so has its own error and timeout.
+ * If a transaction fails or is slow, each of its gets is sent alone, and so has its own error and
+ * timeout.
  */
 export class SharedGets {
   /** The gets of this turn of the event loop, grouped by what a request can have only once. */
   readonly #groups = new Map<string, Get[]>();
   #inFlight = 0;
   /** The number of gets per request. It adapts to the sizes of values and to failures. */
-  #limit = FIRST_SHARED_GETS;
+  #limit = MAX_SHARED_GETS;
 
   constructor(
     private readonly channel: Channel,
@@ -119,8 +117,12 @@ export class SharedGets {
         if (result?.case === 'responseRange') resolve({ ...result.value, header });
         else fallBack();
       }
-    } catch {
-      fallBack();
+    } catch (thrown) {
+      // Each get must back off by itself, instead of multiplying the member's load.
+      const isOverload =
+        thrown instanceof ChannelError && thrown.message === EtcdError.tooManyRequests;
+      if (isOverload && !hasFallenBack) for (const { reject } of gets) reject(thrown);
+      else fallBack();
     } finally {
       this.timeouts.delete(timer);
     }

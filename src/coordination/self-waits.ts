@@ -8,7 +8,7 @@ import type { Wait } from './wait.js';
 
 /* Keeps the application's work from waiting for its own end. */
 
-/** Not each wait for oneself can be detected, so a wait that may be one is logged at this age. */
+/** Not every wait for oneself can be detected, so a wait that may be one is logged at this age. */
 const SUSPECT_WAIT_MS = 10_000;
 
 interface Work {
@@ -76,7 +76,7 @@ export async function unlessNested<T>(
   if (callers.some(({ token }) => token === holder?.token)) {
     throw new CoordinationError(
       'COORDINATION_CONFLICT',
-      `${name} is held by the work that awaits this call, so it would never be free: ` +
+      `${name} is held by the work that awaits this call, and locks are not reentrant: ` +
         'make the call after that work has ended, or use another name',
     );
   }

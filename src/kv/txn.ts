@@ -53,6 +53,14 @@ export function isReadOnlyTxn(request: TxnRequest): boolean {
   return request.success.every(isRange) && request.failure.every(isRange);
 }
 
+/** Whether a transaction only reads single keys, as the client's shared gets do. */
+export function isMultiGet({ compare, success, failure }: TxnRequest): boolean {
+  if (compare.length + failure.length > 0 || success.length === 0) return false;
+  return success.every(
+    ({ request }) => request?.case === 'requestRange' && !request.value.rangeEnd,
+  );
+}
+
 /**
  * Whether all operations of a read-only transaction are serializable. If so, any member can answer
  * from its own data. Unlike in etcd, a transaction that has only comparisons is linearizable,

@@ -34,6 +34,19 @@ test('a stream that is cancelled, at once or later, does not stay open on the se
   );
 });
 
+test('an abandoned stream that waits for no event is half-closed instead of reset', async (t) => {
+  const { hostAndPort, seen } = await serveTest();
+  const channel = new GrpcChannel(hostAndPort);
+  t.after(() => channel.close());
+  const giveUp = new AbortController();
+  const renewal = { ...call, isBlocking: false, signal: giveUp.signal };
+  channel.stream(renewal, listener).send(Buffer.from('x'));
+  await until('the stream has arrived', () => seen.requests.length === 1);
+  giveUp.abort();
+  await until('the stream has ended', () => seen.events.length > 1);
+  assert.equal(seen.events[1], 'end');
+});
+
 test('adds only one listener to a signal that many calls share', async (t) => {
   const channel = new GrpcChannel((await serveTest()).hostAndPort);
   t.after(() => channel.close());

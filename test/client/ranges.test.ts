@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { pagesOf, prefixEnd, toBuffer, ZERO_BYTE } from '../../src/client/ranges.js';
-import type { Bytes, GetRequestOptions, GetResponse } from '../../src/client/types.js';
+import { nextPageKeys, pagesOf, prefixEnd, toBuffer, ZERO_BYTE } from '../../src/client/ranges.js';
+import type { Bytes, GetRequestOptions, GetResponse, KeyValue } from '../../src/client/types.js';
 
 test('the end of a prefix has the last byte incremented, with a carry over 0xff', () => {
   assert.deepEqual(prefixEnd('ab'), Buffer.from('ac'));
@@ -56,4 +56,14 @@ test('reads a large range in pages at one revision, with more keys per page whil
     [400, 7],
     [1600, 7],
   ]);
+});
+
+test('the next page is smaller after large values, and after a slow page', () => {
+  const page = (keys: number, bytes: number) =>
+    Array<KeyValue>(keys).fill({
+      key: Buffer.alloc(1),
+      value: Buffer.alloc(bytes - 1),
+    } as KeyValue);
+  assert.equal(nextPageKeys(page(100, 1024 * 1024), 1), 4);
+  assert.equal(nextPageKeys(page(1_000, 10), 4_000), 250);
 });

@@ -1,6 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { ChannelError } from '../../src/client/channel.js';
 import { KVService } from '../../src/etcd.js';
+import { EtcdError, Status } from '../../src/rpc/status.js';
 import { codeOf, watched, world } from '../coordination/support.js';
 import { settle } from '../manual-clock.js';
 
@@ -19,11 +21,11 @@ test('concurrent gets share a request, and have the same responses as single get
   const single = [];
   for (const key of KEYS) single.push(await client.get(key));
   assert.deepEqual(channel.requests, Array(100).fill('Range'));
-  for (let round = 0; round < 50; round++) {
+  for (let round = 0; round < 2; round++) {
     channel.requests.length = 0;
     assert.deepEqual(await getAll(), single);
   }
-  assert.deepEqual(channel.requests, ['Range', 'Txn']);
+  assert.deepEqual(channel.requests, ['Range', 'Txn', 'Txn', 'Txn', 'Txn']);
 });
 
 test('a refused get does not fail the others', async () => {
@@ -88,4 +90,12 @@ test('gets of large values stop sharing, and those of small values resume it', a
     for (let round = 0; round < 2; round++) await getAll([key, key, key]);
     assert.equal(channel.requests.at(-1), last);
   }
+});
+
+test('an overloaded member does not get the refused gets one by one', async (t) => {
+  const { channel, getAll } = await filled();
+  const refusal = new ChannelError(Status.RESOURCE_EXHAUSTED, EtcdError.tooManyRequests);
+  const unary = t.mock.method(channel, 'unary', () => Promise.reject(refusal));
+  await assert.rejects(getAll(), { reason: 'TOO_MANY_REQUESTS' });
+  assert.equal(unary.mock.callCount(), 5);
 });

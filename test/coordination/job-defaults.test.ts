@@ -365,3 +365,13 @@ test('lead and assign do not repeat their work after UnrecoverableError', async 
   assert.deepEqual([log.lines.length, assignment.owned], [2, ['x']]);
   assert.equal(await coordinator.holder('e'), undefined);
 });
+
+test('UnrecoverableError also prevents the retry of an attempt that has lost its lease', async () => {
+  const { clock, cluster, begun, start } = await replicas();
+  start(async ({ key }) => {
+    await cluster.client.del(key);
+    throw new UnrecoverableError('no account');
+  });
+  await clock.run(1.9 * MINUTE_MS);
+  assert.deepEqual(begun, [1]);
+});

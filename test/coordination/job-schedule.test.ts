@@ -48,6 +48,7 @@ test('a bad schedule fails at the call, and does not replace the running job', a
     [{ cron: '* * * * *', tz: 'UTC' }, /tz is not an option/],
     [{ everyMs: 0.5 }, /whole number/],
     [{ everyMs: 9e15 }, /has no tick/],
+    [{ cron: '0 3:30 * * *' }, /no colon/],
     [{ cron: '' }, /is invalid/],
     [{ cron: '61 * * * *' }, /61 \* \* \* \*.* is invalid/],
     [{ cron: '0 0 31 2 *' }, /has no tick/],

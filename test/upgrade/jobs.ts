@@ -18,7 +18,8 @@ export function upgradeJobs(directory: string): void {
     const ticks: number[] = [];
     const start = async ({ connect }: typeof current) => {
       const coordinator = await connect({ endpoints: cluster.endpoints, logger });
-      coordinator.job('j', every(200), ({ tick }) => ticks.push(tick.getTime()));
+      const schedule = connect === current.connect ? { everyMs: 200 } : every(200);
+      coordinator.job('j', schedule, ({ tick }) => ticks.push(tick.getTime()));
       return coordinator;
     };
     const untilMoreTicks = (wanted = ticks.length + 5) =>

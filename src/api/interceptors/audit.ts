@@ -1,3 +1,5 @@
+import { isMultiGet } from '../../kv/txn.js';
+import { KVService } from '../../rpc/generated/etcdserverpb.js';
 import { PermissionType, ROOT } from '../../kv/auth/auth-store.js';
 import { TRUSTED } from '../../kv/auth/permissions.js';
 import type { Clock } from '../../lib/clock.js';
@@ -99,10 +101,13 @@ export class Audit {
     call: CallContext,
     failure: CallStatus | null,
     summarize: () => RequestSummary,
+    request?: Buffer,
   ): void {
     const { audit } = method;
     const isSelected = audit === 'ADMIN' || (audit === 'WRITE' && this.options.level === 'all');
     if (!isSelected && !isRejection(failure)) return;
+    const isTxn = method.path === KVService.Txn.path;
+    if (isTxn && request && !failure && isMultiGet(KVService.Txn.request.decode(request))) return;
     // For a failed call, build the summary later, after the hourly limit has been checked. That
     // keeps a flood of rejected calls cheap.
     let about = failure === null ? summarize() : null;

@@ -114,7 +114,7 @@ export class Interceptors {
       const end: UnaryReply = (failure, response) => {
         reply(failure, response);
         endTrace?.(failure);
-        audit?.record(method, call, failure, () => summarizeRequest(method, request));
+        audit?.record(method, call, failure, () => summarizeRequest(method, request), request);
         const endedAt = clock.now();
         if (endedAt - begunAt <= expectedMs || failure === TOO_MANY_REQUESTS) return;
         const responseBytes = response?.length ?? 0;

@@ -8,7 +8,7 @@ import { toDate } from '../../lib/this-process.js';
 import { runUntil, setTimer, type Task } from '../context.js';
 import { isUnrecoverable, leaseLost, timedOut } from '../errors.js';
 import type { Lease } from '../lease.js';
-import { ifCreatedAt, isCreatedAt, type Operations } from '../values.js';
+import { ifCreatedAt, isCreatedAt, isModifiedAt, type Operations } from '../values.js';
 import { failuresOf, type Policy } from './job-policy.js';
 import { exists, type JobKeys, putFailure, putRecord, putSuccess, tickKey } from './job-state.js';
 import {
@@ -169,7 +169,10 @@ export class Attempt {
         success.push(putFailure(keys, { ...outcome, error: text }));
       }
       // The record is gone if an earlier attempt has succeeded late, or if the job was removed.
-      puts = [opTxn({ compare: [isCreatedAt(key, token), exists(recordKey)], success })];
+      const isClaimed = [isCreatedAt(key, token), exists(recordKey)];
+      // A retry can be prevented even after the claim was lost, unless it has begun.
+      const compare = record.isUnrecoverable ? [isModifiedAt(recordKey, token)] : isClaimed;
+      puts = [opTxn({ compare, success })];
     }
     let isRecorded = false;
     const write: Task<void> = async (operation) => {

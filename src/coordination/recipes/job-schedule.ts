@@ -61,6 +61,8 @@ function toFunction(schedule: Schedule): NextTick {
 }
 
 function cronTicks(expression: string, timezone = 'UTC'): NextTick {
+  // croner would take it for a date.
+  if (expression.includes(':')) throw new Error('a cron expression has no colon');
   const { Cron } = loadCroner();
   const cron = new Cron(expression, { timezone });
   return (after) => cron.nextRun(after);

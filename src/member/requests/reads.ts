@@ -6,7 +6,7 @@ import type { RangePart, SteppedRange } from '../../kv/range.js';
 import type { KvResult } from '../../kv/results.js';
 import type { KvStateMachine } from '../../kv/state-machine.js';
 import { StepBudget, type Steps } from '../../kv/steps.js';
-import { isSerializableTxn } from '../../kv/txn.js';
+import { isMultiGet, isSerializableTxn } from '../../kv/txn.js';
 import { asError } from '../../lib/errors.js';
 import type { RaftNode } from '../../raft/node.js';
 import type { RangeRequest, TxnRequest } from '../../rpc/generated/etcdserverpb.js';
@@ -204,7 +204,8 @@ export class Queries {
       kv.permissionsFor(call.caller ?? null)?.checkTxn(txn);
       return kv.openTxn(txn);
     };
-    this.#serve('ReadonlyTxn', isSerializableTxn(txn), call, 'reads', done, open);
+    const workClass = isMultiGet(txn) ? 'gets' : 'reads';
+    this.#serve('ReadonlyTxn', isSerializableTxn(txn), call, workClass, done, open);
   }
 
   /**

@@ -204,6 +204,14 @@ test('records a stream when it ends, and each rejected watch', async () => {
   );
 });
 
+test('records shared gets only if they are denied', async () => {
+  const { record } = auditing();
+  const get = { request: { case: 'requestRange' as const, value: { key: 'a' } } };
+  const gets = api.TxnRequest.encode({ success: [get, get] });
+  assert.equal(await record('KV/Txn', gets, withToken('alice')), undefined);
+  assert.ok(await record('KV/Txn', gets, withToken('alice'), DENIED));
+});
+
 const login = (name: string) => api.AuthenticateRequest.encode({ name });
 const EMPTY = Buffer.alloc(0);
 
