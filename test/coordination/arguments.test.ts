@@ -158,3 +158,12 @@ test('a renamed option of job names its replacement', async () => {
     /is now maxRunMs/,
   );
 });
+
+test('a key of the wrong type is an error that names the method', async () => {
+  const { coordinator } = (await world()).join();
+  for (const method of ['get', 'put', 'delete', 'update', 'register'] as const) {
+    await assert.rejects(async () => coordinator[method](5 as never, undefined as never), {
+      message: new RegExp(`^the key of ${method} must be`),
+    });
+  }
+});

@@ -445,3 +445,11 @@ test('a success that is recorded after an outage does not replace a later one', 
   await clock.run(MINUTE_MS / 2);
   assert.deepEqual((await job.status()).lastSuccess?.tick, minute(3));
 });
+
+test('giving up a tick keeps the host of its last failure', async () => {
+  const { clock, start } = await replicas({ maxAttempts: 1 });
+  const { job } = start(fail, { host: 'a' });
+  await clock.run(MINUTE_MS);
+  const { failed, lastFailure } = await job.status();
+  assert.deepEqual([failed.length, lastFailure?.host], [1, 'a']);
+});

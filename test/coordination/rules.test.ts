@@ -2,9 +2,12 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
+import { promiseHooks } from 'node:v8';
 import { ChannelError } from '../../src/client/channel.js';
+import { run } from '../../src/coordination/context.js';
 import { createCoordinator } from '../../src/coordination/coordinator.js';
 import type { Lock } from '../../src/coordination/index.js';
+import { SeenHistory } from '../../src/coordination/recipes/history.js';
 import { EtcdError, Status } from '../../src/rpc/status.js';
 import { testCluster } from '../../src/testing/index.js';
 import { settle } from '../manual-clock.js';
@@ -328,4 +331,64 @@ test('a watch that reconnects does not report synced before the changes that it 
   channel.isConnected = true;
   const next = await stage.run(events.next());
   assert.equal(!next.done && next.value.type, 'put');
+});
+
+test('a registration whose lease is revoked returns before the next renewal', async () => {
+  const { clock, cluster, join } = await world();
+  await join().coordinator.register('name', 'up', { ttlMs: HOUR_MS });
+  const { kvs } = await cluster.client.get('name');
+  await cluster.client.leaseRevoke(kvs[0]!.lease);
+  await clock.run(5_000);
+  assert.equal(await cluster.valueOf('name'), 'up');
+});
+
+test("a write that is cancelled by a lock's signal rejects with the same reason", async () => {
+  const { join } = await world();
+  const { coordinator, channel } = join();
+  const lock = await coordinator.lock('name');
+  channel.fate = (method) => (method === 'Put' ? 'stuck' : 'done');
+  const put = watched(coordinator.put('key', '', { signal: lock.signal }));
+  await settle();
+  await lock.release();
+  await settle();
+  assert.equal(put.error, lock.signal.reason);
+});
+
+test('a watch of a large range compares each of its first 100 keys after a reconnection', async () => {
+  const { coordinator, client } = (await world()).join();
+  for (let key = 100; key < 220; key++) await client.put(`k${key}`, 'new');
+  const range = { key: 'k', rangeEnd: 'l' };
+  const { header, kvs } = await client.get('k', { rangeEnd: 'l' });
+  const isLostIfDifferent = (place: number) => {
+    const history = new SeenHistory(range);
+    history.addPage(header, kvs.with(place, { ...kvs[place]!, value: Buffer.from('old') }));
+    const response = { header, events: [], creation: 'resumed' } as const;
+    return run(coordinator.context, {}, (operation) => history.isLost(operation, response));
+  };
+  assert.deepEqual(await Promise.all([0, 99, 100].map(isLostIfDifferent)), [true, true, false]);
+});
+
+test('a mirror checks its revision without reading a value', async (t) => {
+  const { clock, join } = await world();
+  const { coordinator, client } = join();
+  await coordinator.mirror('key');
+  const get = t.mock.method(client, 'get');
+  await clock.run(5_000);
+  assert.deepEqual(get.mock.calls[0]?.arguments[1], { countOnly: true });
+});
+
+test('rebalancing leaves no tasks behind for an item that stays', async () => {
+  const promisesOfClosing = async (rounds: number) => {
+    const { clock, join } = await world();
+    const assignment = join().coordinator.assign('name', [], () => 0, { ttlMs: HOUR_MS });
+    for (let round = 0; round < rounds; round++) {
+      assignment.update(['stays', String(round)]);
+      await clock.run(1_000);
+    }
+    let count = 0;
+    const stop = promiseHooks.onSettled(() => count++) as () => void;
+    await assignment.close().finally(stop);
+    return count;
+  };
+  assert.ok((await promisesOfClosing(30)) < 2 * (await promisesOfClosing(2)));
 });
