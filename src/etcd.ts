@@ -2,6 +2,9 @@
  * The requests and messages of the etcd API, for operations that a coordinator does not offer.
  * Start with {@link RemoteClient}. Importing this module loads no native module and no server code.
  *
+ * Declarations that are marked as experimental can change in a minor release. Use the clients and
+ * methods that raftkv creates: {@link Client} and {@link Method} are not meant to be implemented.
+ *
  * @module raftkv/etcd
  */
 export type { Client } from './client/client.js';

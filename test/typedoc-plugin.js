@@ -85,6 +85,14 @@ function section({ name, children }) {
 
 /** The lines of an export or of a member. */
 function declaration(reflection) {
+  const isExperimental = [reflection, ...(reflection.signatures ?? [])].some(({ comment }) =>
+    comment?.hasModifier('@experimental'),
+  );
+  const [first, ...others] = unmarkedDeclaration(reflection);
+  return [isExperimental ? `${first} // experimental` : first, ...others];
+}
+
+function unmarkedDeclaration(reflection) {
   const { kind, name, flags, type, signatures, getSignature, children = [] } = reflection;
   const head = name + typeParameters(reflection);
   const members = (all = children) => [
@@ -116,10 +124,12 @@ function declaration(reflection) {
     case Kind.Constructor:
     case Kind.Method:
       return signatures.map((one) => name + signature(one));
-    case Kind.Property:
+    case Kind.Property: {
+      const key = name.includes('-') ? `"${name}"` : name;
       return [
-        `${flags.isReadonly ? 'readonly ' : ''}${name}${flags.isOptional ? '?' : ''}: ${type}`,
+        `${flags.isReadonly ? 'readonly ' : ''}${key}${flags.isOptional ? '?' : ''}: ${type}`,
       ];
+    }
     default:
       throw new Error(`${name} is a ${Kind[kind]}, which the report cannot show yet`);
   }

@@ -33,9 +33,12 @@ export interface ClusterClientOptions {
    * token automatically. It cannot renew a token that is passed directly.
    */
   readonly auth?: Login | Token | undefined;
-  /** Default: the system clock. */
+  /** Default: the system clock. @experimental */
   readonly clock?: Clock;
-  /** The source of jitter for the reconnect backoff. Default: the system's random numbers. */
+  /**
+   * The source of jitter for the reconnect backoff. Default: the system's random numbers.
+   * @experimental
+   */
   readonly random?: Random;
 }
 

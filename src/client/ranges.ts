@@ -57,7 +57,7 @@ export function nextPageKeys(
   return Math.ceil(Math.min(keys * MAX_PAGE_GROWTH, bySize, byTime, most));
 }
 
-/** The part of a client that {@link pagesOf} needs. */
+/** The part of a client that {@link pagesOf} needs. @experimental */
 export interface RangeReader {
   /** See {@link Client.get}. */
   get(key: Bytes, options: GetRequestOptions, call?: CallOptions): Promise<GetResponse>;
@@ -66,6 +66,7 @@ export interface RangeReader {
 /**
  * Reads a range of any size page by page, in key order. All pages are read at the same revision.
  * @param maxPageKeys the largest number of keys per page
+ * @experimental
  */
 export async function* pagesOf(
   client: RangeReader,

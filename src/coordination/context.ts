@@ -63,9 +63,9 @@ export interface CreateCoordinatorOptions extends CoordinatorOptions {
   readonly client: Client;
   /** If true, closing the coordinator also closes the client. Default: false. */
   readonly ownsClient?: boolean;
-  /** Default: the system clock. */
+  /** Default: the system clock. @experimental */
   readonly clock?: Clock;
-  /** Default: the system's random number generator. */
+  /** Default: the system's random number generator. @experimental */
   readonly random?: Random;
   /** @internal */
   readonly process?: ProcessInfo;

@@ -5,6 +5,7 @@ import { type OptionKey, optionList } from '../config/options.js';
 import type { LoadedConfig } from '../config/server-config.js';
 import type { ConsoleLogger, Logger } from '../lib/logger.js';
 import { is, problemWith } from '../lib/options.js';
+import type { ServerOptions } from './server-options.js';
 
 /**
  * Options of `raftkv server` that startNode does not accept, because they apply only to the
@@ -31,7 +32,7 @@ const TOP_LEVEL = ['name', 'dataDir', 'listenPeerUrls', 'listenClientUrls'];
 const OWN_NAMES = [...TOP_LEVEL, 'cluster', 'initialCluster', 'advertisePeerUrls', 'server'];
 
 /** Maps the names that `NodeOptions.server` accepts to the keys of their options. */
-const SERVER_KEYS = new Map(
+export const SERVER_KEYS = new Map(
   optionList
     .filter(({ key }) => !OMITTED.includes(key) && !TOP_LEVEL.includes(key))
     .map(({ flag, key }) => [flag, key]),
@@ -82,10 +83,16 @@ export interface NodeOptions {
    */
   readonly name?: string;
   /**
-   * Path to the data directory, which is created if it does not exist. If `cluster` is set, this
-   * option may be omitted, and the data is then stored in a temporary directory. That directory
-   * survives a crash, and is deleted after the member has left the cluster. A member without
-   * `dataDir` leaves the cluster when its last node is closed.
+   * Path to the data directory, which is created if it does not exist.
+   *
+   * **Setting it promises that this member will return with these files.** In a container, the
+   * directory must be on a persistent volume. The member stays in the cluster when it stops, and
+   * keeps its vote unless another replica takes it. So scaling from three replicas to one loses the
+   * majority.
+   *
+   * If `cluster` is set, omit this option for replicas that come and go. The member then leaves the
+   * cluster when its last node is closed. Its data is in the system's temporary directory, which
+   * must survive a crash, and is deleted after the member has left.
    */
   readonly dataDir?: string;
   /** The peer URLs of all members, by name. Default: only this member. */
@@ -123,7 +130,7 @@ export interface NodeOptions {
    * `{ 'backup-dir': '/backups', 'backup-interval': '1h' }`. A duration can also be a number of
    * milliseconds. An unknown name is an error.
    */
-  readonly server?: Record<string, string | number | boolean | readonly string[] | undefined>;
+  readonly server?: ServerOptions;
 }
 
 /**
@@ -177,7 +184,7 @@ export function toSharedOptions({ server = {}, ...given }: NodeOptions): SharedN
   if (problem !== null) throw new ConfigError(problem);
   const unknown = Object.keys(given).find((name) => !OWN_NAMES.includes(name));
   if (unknown !== undefined) throw unknownOption('', unknown);
-  const entries = Object.entries(server).map(([flag, value]) => {
+  const entries = Object.entries(server).map(([flag, value]: [string, unknown]) => {
     const key = SERVER_KEYS.get(flag);
     if (key === undefined) throw unknownOption('server.', flag);
     return [key, value] as const;

@@ -9,8 +9,11 @@ export interface NodeStatus extends ClusterStatus {
   /**
    * The role of the member in Raft, for monitoring. Learners and stopped members are followers.
    * Several processes can see `leader` at once, so use `Coordinator.lead` to select one.
+   *
+   * Only `leader` and `follower` are stable. Any other value names a stage of an election,
+   * currently `preCandidate` or `candidate`, and can change in a minor release.
    */
-  readonly role: 'follower' | 'preCandidate' | 'candidate' | 'leader';
+  readonly role: 'leader' | 'follower' | (string & {});
   /**
    * True if the member has failed, if the node is closed, if another process is taking over the
    * member, or if the process that runs the member has not answered for three seconds.
