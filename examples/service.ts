@@ -34,7 +34,6 @@ const node = await startNode({
   ...(PEER_URL && { listenPeerUrls: [PEER_URL] }),
   logger: app.log.child({ part: 'raftkv' }),
 });
-node.on('failed', () => process.exit(1)); // the error is in the log
 await node.ready({ timeoutMs: Infinity });
 const coordinator = node.coordinator();
 

@@ -82,6 +82,11 @@ export class Closing {
     for (const closing of group) closing.#group = group;
   }
 
+  /** Whether work is running that ends by itself, and that began before step 1. */
+  get hasFiniteWork(): boolean {
+    return this.#finiteHolds.size > 0;
+  }
+
   /** Returns the closing of a part that can be closed alone, and that also closes with this one. */
   child(name: string): Closing {
     const entry = { close: () => child.close({ force: true }) };

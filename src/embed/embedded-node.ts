@@ -9,7 +9,7 @@ import { type Coordinator, createCoordinator } from '../coordination/coordinator
 import type { Call } from '../coordination/types.js';
 import { BootClock } from '../lib/clock.js';
 import { CLOSE_MARGIN_MS } from '../lib/limits.js';
-import { LOGGER, type Logger, toLogger } from '../lib/logger.js';
+import { LOGGER, type Logger, silentLogger, toLogger } from '../lib/logger.js';
 import { onAbort } from '../lib/on-abort.js';
 import { is, isObject, optionsCheck, rule, type Rules } from '../lib/options.js';
 import { NodeError } from './errors.js';
@@ -28,6 +28,9 @@ export interface NodeEvents {
   /**
    * The member has stopped after an error, such as a failed disk, or its thread has crashed. The
    * error has the code NODE_FAILED and a `cause`. Close the node.
+   *
+   * If there is no listener and the node is not closing, the error is thrown as an uncaught
+   * exception, which ends the process.
    */
   failed: [error: NodeError];
 }
@@ -77,26 +80,31 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
   readonly #stopTimeoutMs: number;
   readonly #applicationLogger: Logger | undefined;
   readonly #clock = new BootClock();
-  /** Aborted when the member has failed or the node is closed. The abort reason says which. */
-  readonly #stopped: AbortController;
+  /** Aborted when the member has failed or `close` has ended. The abort reason says which. */
+  readonly #stopped = new AbortController();
+  /** Aborting it makes the next `startNode` create a new node. */
+  readonly #shared: AbortController;
   /** Maps each open client to the coordinator that owns it, or to null if it has no coordinator. */
   readonly #open = new Map<ClusterClient, Coordinator | null>();
   /** The jobs, assignments and elections that were open at the last call of `startNode`. */
   #replaceable: readonly [string, Closing][] = [];
   #closing: Promise<void> | null = null;
+  #phase: 'open' | 'closingCoordinators' | 'stoppingMember' | 'closed' = 'open';
+  #isForced = false;
 
   /** @internal */
   constructor(
     link: MemberLink,
     shutdownGraceMs: number,
-    stopped: AbortController,
+    shared: AbortController,
     logger: Logger | undefined,
   ) {
     super();
     this.#applicationLogger = logger;
     this.#link = link;
     this.#stopTimeoutMs = shutdownGraceMs + CLOSE_MARGIN_MS;
-    this.#stopped = stopped;
+    this.#shared = shared;
+    link.isWorking = () => this.#closings().some(({ hasFiniteWork }) => hasFiniteWork);
     link.on('failed', (error) => this.#onFailed(error));
     (this as EventEmitter).on('newListener', (event: string) => {
       const advice = REMOVED_EVENTS.get(event);
@@ -144,6 +152,7 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
     over.throwIfAborted();
     void this.#clock.sleep(timeoutMs, over).then(() => ended.abort(this.#notReady(timeoutMs)));
     const client = this.client();
+    onAbort(client.closed, () => ended.abort(this.#closedError()));
     try {
       await this.#link.until(() => this.#link.state.isReady, Infinity, over);
       // Use a linearizable read, which completes only when this member has applied everything that
@@ -164,6 +173,9 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
    * coordinator renews its leases in the application's thread, so an application that hangs loses
    * its locks.
    *
+   * A coordinator that is created during {@link close} is already closing. Running work can use it,
+   * but it starts no jobs, assignments or elections.
+   *
    * @throws NodeError NODE_CLOSED, or ConfigError for an unknown option or an invalid `user`
    */
   coordinator(options: CoordinatorOptions & AsUser = {}): Coordinator {
@@ -181,6 +193,7 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
       coordinator.context.participants.set(id, closing);
     }
     this.#open.set(client, coordinator);
+    if (this.#phase !== 'open') this.#closeLate(coordinator.context.closing);
     return coordinator;
   }
 
@@ -196,6 +209,10 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
 
   #coordinators(): Coordinator[] {
     return [...this.#open.values()].filter((coordinator) => coordinator !== null);
+  }
+
+  #closings(): Closing[] {
+    return this.#coordinators().map(({ context }) => context.closing);
   }
 
   /**
@@ -233,6 +250,7 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
       return (await channel.unary(call, Buffer.alloc(0))).toString();
     } catch (thrown) {
       signal.throwIfAborted();
+      if (this.#phase === 'stoppingMember' && !this.#link.connection) throw this.#closedError();
       throw toClientError(thrown, this.name);
     }
   }
@@ -242,13 +260,17 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
    * (see {@link Coordinator.close}), and then closes all clients. If the member runs in this
    * process, the member then transfers its leadership and stops. If another process uses the same
    * data directory, that process takes the member over. It is safe to call this method more than
-   * once.
+   * once. The other methods of the node work until the member has stopped.
+   *
+   * If the majority needs this member, it stays for up to 15 seconds while other replicas finish
+   * their work, even with `force`.
    * @throws NodeError NODE_CLOSE_TIMEOUT when the member does not stop in time
    */
   close(options?: CloseOptions): Promise<void> {
     checkOptions('close', options, CLOSE);
+    this.#isForced ||= options?.force === true;
     this.#closing ??= this.#close();
-    for (const coordinator of this.#coordinators()) void coordinator.close(options);
+    if (this.#isForced) void this.#closeCoordinators();
     return this.#closing;
   }
 
@@ -261,8 +283,16 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
     const message = `member ${this.name} has stopped: ${cause.message}`;
     const failure = new NodeError('NODE_FAILED', message, { cause });
     this.#stopped.abort(failure);
+    this.#shared.abort();
     // Emit in a separate turn, so that a listener that throws cannot affect a call in progress.
-    setImmediate(() => this.emit('failed', failure));
+    setImmediate(() => {
+      const hasListener = this.emit('failed', failure);
+      if (!hasListener && this.#phase === 'open') throw failure;
+    });
+  }
+
+  #closedError(): NodeError {
+    return new NodeError('NODE_CLOSED', `node ${this.name} is closed`);
   }
 
   #notReady(timeoutMs: number): NodeError {
@@ -276,7 +306,7 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
   }
 
   #connect(user: string | undefined, options?: ClusterClientOptions): ClusterClient {
-    if (this.#closing) throw new NodeError('NODE_CLOSED', `node ${this.name} is closed`);
+    if (this.#phase === 'closed') throw this.#closedError();
     const clock = this.#clock;
     const channel = new LinkChannel(this.#link, { endpoint: this.name, clock, user });
     const client = new ClusterClient([channel], {
@@ -289,16 +319,44 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
     return client;
   }
 
+  async #closeCoordinators(): Promise<void> {
+    const group = this.#closings();
+    Closing.join(group);
+    await Promise.all(group.map((closing) => closing.close({ force: this.#isForced })));
+  }
+
+  /** Closes a new coordinator at once, so that its work cannot postpone `close` forever. */
+  #closeLate(closing: Closing): void {
+    const group = this.#closings();
+    Closing.join(this.#phase === 'stoppingMember' ? [closing, this.#untilStopped()] : group);
+    void closing.close({ force: this.#isForced });
+  }
+
+  /** Keeps the reads and writes of its group available until the member has stopped. */
+  #untilStopped(): Closing {
+    const settings = { clock: this.#clock, logger: silentLogger, graceMs: 0 };
+    const closing = new Closing(settings, 'the node', () => undefined);
+    closing.waitFor({ name: this.name }, this.#stopped.signal);
+    return closing;
+  }
+
   async #close(): Promise<void> {
-    this.#stopped.abort(new NodeError('NODE_CLOSED', `node ${this.name} is closed`));
+    this.#phase = 'closingCoordinators';
+    this.#shared.abort();
     this.#link.announceClose();
     // Close the coordinators before the clients. A coordinator waits for its running work, which
     // may still use a client, and then revokes its leases.
-    const coordinators = this.#coordinators();
-    Closing.join(coordinators.map(({ context }) => context.closing));
-    await Promise.all(coordinators.map(({ context }) => context.closing.close()));
+    await this.#closeCoordinators();
+    // The work may have created more coordinators, which have leases too.
+    await this.#closeCoordinators();
     for (const client of this.#open.keys()) client.close();
-    if (await this.#link.close(this.#stopTimeoutMs)) return;
+    this.#phase = 'stoppingMember';
+    const hasStopped = await this.#link.close(this.#stopTimeoutMs).finally(() => {
+      this.#phase = 'closed';
+      this.#stopped.abort(this.#closedError());
+      for (const client of this.#open.keys()) client.close();
+    });
+    if (hasStopped) return;
     throw new NodeError(
       'NODE_CLOSE_TIMEOUT',
       `member ${this.name} has not stopped within ${this.#stopTimeoutMs} ms; ` +
@@ -346,9 +404,9 @@ export async function startNode(options: NodeOptions): Promise<EmbeddedNode> {
     ? { dataDir: temporaryDirectory(config), leaveOnStop: true }
     : { dataDir: resolve(config.dataDir) };
   const plan = { options: { ...given, ...storage }, isTemporary };
-  const node = await shareNode(plan.options, signal, async (stopped) => {
+  const node = await shareNode(plan.options, signal, async (shared) => {
     const link = await MemberLink.open(plan, logger, signal);
-    return new EmbeddedNode(link, config.shutdownGraceMs, stopped, options.logger && logger);
+    return new EmbeddedNode(link, config.shutdownGraceMs, shared, options.logger && logger);
   });
   node.onStartNode();
   const onError = (err: Error) => logger.error({ err }, 'failed to close the node');

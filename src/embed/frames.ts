@@ -91,7 +91,7 @@ export class FrameSocket<Sent, Received> {
     const headBytes = Buffer.byteLength(text);
     const length = PREFIX_BYTES + headBytes + body.length;
     if (this.#end + length > this.#output.length) {
-      this.#flush();
+      this.flush();
       this.#output = Buffer.allocUnsafe(Math.max(CHUNK_BYTES, length));
       this.#start = this.#end = 0;
     }
@@ -111,17 +111,18 @@ export class FrameSocket<Sent, Received> {
 
   /** Closes the socket. Frames that do not fit into the buffer of the kernel are lost. */
   close(): void {
-    this.#flush();
+    this.flush();
     this.socket.destroy();
   }
 
   readonly #endTurn = (): void => {
     this.#isFlushDue = false;
-    this.#flush();
+    this.flush();
     if (!this.socket.writableNeedDrain) this.#openWindow();
   };
 
-  #flush(): void {
+  /** Writes the frames now, instead of at the end of this turn of the event loop. */
+  flush(): void {
     const frames = this.#output.subarray(this.#start, this.#end);
     this.#start = this.#end;
     if (frames.length > 0 && this.socket.writable) this.socket.write(frames);

@@ -59,6 +59,10 @@ export class MemberLink extends EventEmitter<LinkEvents> implements Link {
   #thread: MemberThread | null = null;
   #state: MemberState | null = null;
   #isClosing = false;
+  /** True once `close` has been called. The link then ends with its connection. */
+  #isFinished = false;
+  /** Whether the node runs work that ends by itself. */
+  isWorking = (): boolean => false;
 
   private constructor(
     private readonly plan: MemberPlan,
@@ -119,13 +123,22 @@ export class MemberLink extends EventEmitter<LinkEvents> implements Link {
 
   /**
    * Disconnects from the member. If this link started the worker thread that runs the member, this
-   * method also stops the member.
+   * method first stops the member, which answers calls until then.
    * @returns false if the member has not stopped in time
    * @throws the worker thread's error, unless the link has already emitted `failed`
    */
   async close(timeoutMs: number): Promise<boolean> {
-    this.#end(null);
     const thread = this.#thread;
+    const frames = this.connection?.frames;
+    this.#isFinished = true;
+    if (thread && frames && this.#isClosing) {
+      // The member must receive `closing` first. Otherwise it expects this node to take over.
+      frames.flush();
+      thread.stop();
+      frames.send(NO_CALL, { kind: 'finished' });
+    } else {
+      this.#end(null);
+    }
     if (thread === null) return true;
     const stopped = new AbortController();
     const ended = thread.ended.catch((thrown: unknown) => {
@@ -134,7 +147,10 @@ export class MemberLink extends EventEmitter<LinkEvents> implements Link {
     const hasStopped = await Promise.race([
       ended.then(() => true),
       this.#clock.sleep(timeoutMs, stopped.signal).then(() => false),
-    ]).finally(() => stopped.abort(null));
+    ]).finally(() => {
+      stopped.abort(null);
+      this.#end(null);
+    });
     if (!hasStopped) thread.abandon();
     return hasStopped;
   }
@@ -154,7 +170,8 @@ export class MemberLink extends EventEmitter<LinkEvents> implements Link {
         const stopChecks = every(this.#clock, STATE_INTERVAL_MS, () => this.#checkMember());
         await this.#connection.closed;
         stopChecks();
-        this.#onDisconnected();
+        if (this.#isFinished) this.#end(null);
+        else this.#onDisconnected();
       }
       await this.#clock.sleep(RETRY_MS, this.#over.signal);
     }
@@ -215,6 +232,9 @@ export class MemberLink extends EventEmitter<LinkEvents> implements Link {
         this.obstacle = undefined;
         this.emit('change');
         break;
+      case 'askWork':
+        this.#connection?.frames.send(NO_CALL, { kind: 'work', isWorking: this.isWorking() });
+        break;
       case 'failed':
         this.#fail(unpackError(notice.error));
     }
@@ -242,11 +262,13 @@ export class MemberLink extends EventEmitter<LinkEvents> implements Link {
 
   #fail(thrown: unknown): void {
     if (this.isOver) return;
+    // `close` throws the error of the thread.
+    if (this.#isFinished) return this.#end(null);
     const err = asError(thrown);
     this.emit('failed', err);
     this.#end(err);
-    // Log the failure too, because the application may have no `failed` listener. A failed start is
-    // reported by `open` instead.
+    // Log the failure too, because a `failed` listener may just exit. A failed start is reported
+    // by `open` instead.
     if (this.#state !== null) this.logger.error({ err }, 'the member has failed');
   }
 

@@ -45,8 +45,15 @@ export type NodeHead =
   | { readonly kind: 'halfClose' | 'cancel' }
   /** Declares that the sender is the `raftkv` command-line tool, which never runs the member. */
   | { readonly kind: 'command' }
-  /** The node has begun to close. It will disconnect after it has closed its coordinators. */
+  /**
+   * The node has begun to close. When it has closed its coordinators, it disconnects or sends
+   * `finished`.
+   */
   | { readonly kind: 'closing' }
+  /** The node has asked its own thread to stop, and stays connected until the member stops. */
+  | { readonly kind: 'finished' }
+  /** The answer to `askWork`: whether the node runs work that ends by itself. */
+  | { readonly kind: 'work'; readonly isWorking: boolean }
   /** The answer to `stopping`: the node has no unary calls left, and starts no more calls. */
   | { readonly kind: 'drained' };
 
@@ -63,6 +70,7 @@ export type MemberHead =
   | { readonly kind: 'state'; readonly state: MemberState }
   /** Ends a stream, or reports the failure of a unary call. */
   | { readonly kind: 'end'; readonly status: CallStatus | null }
+  | { readonly kind: 'askWork' }
   | { readonly kind: 'stopping' }
   | { readonly kind: 'failed'; readonly error: PackedError };
 

@@ -4,7 +4,10 @@
  * compares the limits in this file with the deployments in config/.
  */
 
-/** How long a stopping member tries to have another member replace it as a voter. */
+/**
+ * How long a stopping member tries to have another member replace it as a voter. For an embedded
+ * member, this includes the time for which it stays while other replicas finish their work.
+ */
 export const MAX_HAND_OVER_MS = 15_000;
 /** How long a stopping member waits for the object store to discard an incomplete backup upload. */
 export const DISCARD_UPLOAD_MS = 2_000;

@@ -5,6 +5,7 @@ import { restoreTimeMs, timelineChain } from '../kv/timeline.js';
 import { isReadOnlyTxn } from '../kv/txn.js';
 import type { RaftkvError } from '../lib/errors.js';
 import { formatId } from '../lib/ids.js';
+import { hasQuorum } from '../raft/node.js';
 import { type MemberApi, promised, type RequestContext } from './api.js';
 import { localContext } from './context.js';
 import type { Environment } from './environment.js';
@@ -214,6 +215,11 @@ export class Member implements MemberApi {
 
   get voterCount(): number {
     return this.kv().settings.voters;
+  }
+
+  /** Whether the voters for which `isCounted` holds can commit an entry. */
+  isMajority(isCounted: (voter: bigint) => boolean): boolean {
+    return hasQuorum(this.consensus.configuration, isCounted);
   }
 
   readonly measureStages: MemberApi['measureStages'] = (call, begunAt, endedAt) =>

@@ -190,6 +190,10 @@ export function wire(
         const value = await reporter.answer(request.value.healthMaxAgeMs);
         return { memberId, response: { case: 'status', value } };
       }
+      case 'work': {
+        const value = await reporter.describeWork?.();
+        return { memberId, response: value && { case: 'work', value } };
+      }
       case 'diskSpace':
         return { memberId, response: { case: 'diskSpace', value: await diskSpace.answer() } };
       case 'hash':

@@ -1,5 +1,6 @@
 // Embedded replicas with the option cluster and without dataDir.
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
 import { chmodSync, existsSync, rmSync, statSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { afterEach, beforeEach, test } from 'node:test';
@@ -76,8 +77,9 @@ test('no member starts in a temporary directory that others can enter, even duri
   // As if the system had deleted the directory, and another user had created it again.
   const former = directoryOf(options);
   chmodSync(dirname(former), 0o777);
+  const failed = once(guest, 'failed');
   await host.kill();
-  await until('the member has stopped', () => guest.status().isStopped);
+  await failed;
   await assert.rejects(guest.ready({ timeoutMs: 60_000 }), /only this user can enter/);
   await guest.close();
 

@@ -70,10 +70,18 @@ test('rejects options that are unknown or do not fit together', async () => {
     [{ cluster: { discover: 'localhost:1' }, voters: 1 }, /^voters is not .* cluster\.voters\?$/],
     [{ server: { 'cert-file': 'a' } }, /^server.cert-file needs server.key-file$/],
     [{ backupIntervalMs: 5 }, /^backupIntervalMs .* moved to server: { 'backup-interval': ... }$/],
+    // @ts-expect-error The compiler rejects the name too.
     [{ server: { unsafeNoFsync: true } }, /moved to server: { 'unsafe-no-fsync': ... }$/],
+    // @ts-expect-error The compiler rejects the name too.
     [{ server: { 'backup-dri': 'a' } }, /did you mean server.backup-dir\?$/],
+    // @ts-expect-error The compiler rejects the name too.
     [{ server: { 'data-dir': 'a' } }, /^server.data-dir is not .* did you mean dataDir\?$/],
+    // @ts-expect-error The compiler rejects the name too.
     [{ server: { 'log-level': 'debug' } }, /^server.log-level is not an option/],
+    // @ts-expect-error The compiler knows the choices.
+    [{ server: { console: 'yes' } }, /^server.console: expected on or/],
+    // @ts-expect-error The compiler knows the type.
+    [{ server: { 'max-txn-ops': true } }, /^server.max-txn-ops: expected a whole number/],
     [{ server: null as never }, /server of startNode must be an object, not null$/],
     [{ listenClientUrls: ['localhost'] }, /listenClientUrls: expected http:\/\/host:port/],
     [
@@ -232,6 +240,46 @@ test('close() keeps the member running until the work under a lock has ended', a
   };
   assert.notEqual(await coordinator.withLock('job', work, { ttlMs: 600_000 }), undefined);
   await node.close();
+});
+
+test('work can use all methods of the node while close() waits for it', async () => {
+  const node = await start();
+  await node.ready();
+  const [patient, lasting] = [{ defaultTimeoutMs: 600_000 }, { ttlMs: 600_000 }];
+  const work = async () => {
+    void node.close();
+    await node.ready();
+    assert.match(await node.metrics(), /^etcd_server_has_leader 1$/m);
+    await node.client({ commandTimeoutMs: 600_000 }).put('key', 'value');
+    const late = node.coordinator(patient);
+    const entry = await late.withLock('inner', () => late.get('key'), lasting);
+    // This must not wait for the work of the other coordinator, which is the caller.
+    await late.close();
+    return entry?.value;
+  };
+  assert.equal(await node.coordinator(patient).withLock('outer', work, lasting), 'value');
+  await node.close();
+});
+
+test('work that keeps starting more work on new coordinators cannot postpone close()', async () => {
+  const node = await start();
+  await node.ready();
+  let [begun, refusal] = [0, ''];
+  const work = async () => {
+    void node.close();
+    const own = ++begun;
+    startNext();
+    await until('the next work has begun or was refused', () => begun > own || refusal !== '');
+  };
+  const startNext = () =>
+    void node
+      .coordinator({ defaultTimeoutMs: 600_000 })
+      .withLock(`lock ${begun}`, work, { ttlMs: 600_000 })
+      .catch(({ code }: { code: string }) => (refusal = code));
+  startNext();
+  await until('work is refused', () => refusal !== '');
+  await node.close();
+  assert.deepEqual([refusal, begun > 1], ['COORDINATION_CLOSED', true]);
 });
 
 test('a client that modifies the bytes of an event does not affect other clients', async () => {

@@ -1,13 +1,15 @@
 import { once } from 'node:events';
 import { existsSync } from 'node:fs';
-import { mkdir } from 'node:fs/promises';
+import { mkdir, statfs } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { sep } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { prepareDataDir } from '../../config/directories.js';
 import type { LoadedConfig, ServerConfig } from '../../config/server-config.js';
 import { raisedRevision } from '../../kv/timeline.js';
 import { SystemClock } from '../../lib/clock.js';
 import { asError } from '../../lib/errors.js';
-import { MAX_UNREACHABLE_MS } from '../../lib/limits.js';
+import { MAX_HAND_OVER_MS, MAX_UNREACHABLE_MS } from '../../lib/limits.js';
 import type { Logger } from '../../lib/logger.js';
 import { shellWord } from '../../lib/shell.js';
 import { keepOtherCluster } from '../../lifecycle/set-aside.js';
@@ -29,6 +31,7 @@ import {
   unusedDirectories,
 } from '../temporary-directory.js';
 import { NodeServer } from './node-server.js';
+import { PeerWork } from './peer-work.js';
 
 const RETRY_MS = 25;
 /**
@@ -37,6 +40,8 @@ const RETRY_MS = 25;
  * run.
  */
 const FIRST_LEADER_TIMEOUTS = 5;
+/** The type that Linux reports for overlayfs, in which containers have their own files. */
+const OVERLAY_FILE_SYSTEM = 0x794c7630;
 
 interface HostParts extends MemberPlan {
   readonly logger: Logger;
@@ -123,6 +128,17 @@ async function runMember(
 ): Promise<boolean> {
   for (const warning of warnings) logger.warn({ detail: warning }, 'suspicious configuration');
   if (isTemporary) await warnOfUnusedFiles(config, logger);
+  else await warnOfMissingVolume(config, logger);
+  let hasHandedOver = false;
+  const serve = (running: Server): void => {
+    const { reporter, electionTimeoutMs } = running.member;
+    reporter.describeWork = async () => {
+      const hasWork = await nodes.isWorking(electionTimeoutMs / 4);
+      const isHandingOver = signal.aborted && !hasHandedOver;
+      return { isWorking: hasWork || isHandingOver, isStopping: hasHandedOver };
+    };
+    nodes.serve(running);
+  };
   const failed = new AbortController();
   const discover = options.cluster?.discover;
   const server: Server | void = await startServer(config, logger, {
@@ -132,7 +148,7 @@ async function runMember(
     // use, for example if all its replicas use temporary directories. Applications use revisions as
     // fencing tokens, so a new cluster must start above the revisions of the lost one.
     firstRevision: () => raisedRevision(0, Date.now(), logger),
-    onRejoined: () => server && nodes.serve(server),
+    onRejoined: () => server && serve(server),
     onFailure: (error) => failed.abort(error),
   }).catch((thrown: unknown) => {
     if (!signal.aborted) throw thrown;
@@ -143,7 +159,7 @@ async function runMember(
   }
   const over = AbortSignal.any([signal, failed.signal]);
   if (!over.aborted) {
-    nodes.serve(server);
+    serve(server);
     if (isTemporary) void explainOldFiles(server, config, logger, over);
     await once(over, 'abort');
   }
@@ -155,10 +171,17 @@ async function runMember(
     });
     throw failure;
   }
+  const hasSuccessor = await nodes.hasSuccessor();
+  const clock = new SystemClock();
+  const deadline = clock.now() + MAX_HAND_OVER_MS;
   // `handOver` may transfer the leadership and have another replica replace this member as a voter.
   // That can take seconds, and other processes should be able to use the member in the meantime.
   // So call `handOver` before `drain`, which stops the nodes from sending calls.
-  await server.member.selfManagement.handOver(await nodes.hasSuccessor());
+  await server.member.selfManagement.handOver(hasSuccessor);
+  hasHandedOver = true;
+  const peerWork = new PeerWork(server.member, clock, logger);
+  await peerWork.stayWhileNeeded(deadline);
+  if (!hasSuccessor) peerWork.warnIfNeeded();
   await nodes.drain();
   await server.stop();
   return server.member.selfManagement.hasLeft;
@@ -172,6 +195,22 @@ async function removeFiles(config: ServerConfig, logger: Logger): Promise<void> 
   logger.warn(
     { paths },
     'keeping the data of an earlier cluster; delete these paths if nobody needs them',
+  );
+}
+
+/** Warns if data that are meant to persist are in a container's own file system. */
+async function warnOfMissingVolume(config: ServerConfig, logger: Logger): Promise<void> {
+  const { dataDir, selfManagement } = config;
+  // Tests use the temporary directory on purpose.
+  const isDisposable = selfManagement?.leavesOnStop ?? dataDir.startsWith(tmpdir() + sep);
+  const fileSystem = await statfs(dataDir).catch(() => null);
+  if (isDisposable || fileSystem?.type !== OVERLAY_FILE_SYSTEM) return;
+  const remedy = selfManagement
+    ? 'Mount a persistent volume there, or omit dataDir so that the member leaves when it stops'
+    : 'Mount a persistent volume there';
+  logger.warn(
+    { dataDir, remedy },
+    'dataDir is not on a volume, and will be lost with the container',
   );
 }
 

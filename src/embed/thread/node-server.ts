@@ -22,7 +22,7 @@ import { NodeSession } from './session.js';
 export class NodeServer {
   readonly #clock = new TickClock();
   readonly #sessions = new Set<NodeSession>();
-  readonly #phaseChanged = new Condition();
+  readonly #sessionChanged = new Condition();
   readonly #stopRepeating: () => void;
   #readState: (() => MemberState) | undefined;
   #services: LocalServices | null = null;
@@ -50,9 +50,9 @@ export class NodeServer {
       services: () => this.#services as LocalServices,
       budget: () => this.#budget,
       whyNoLeader: () => this.#state?.whyNoLeader,
-      onPhase: () => {
+      onChange: () => {
         if (session.phase === 'closed') this.#sessions.delete(session);
-        this.#phaseChanged.notifyAll();
+        this.#sessionChanged.notifyAll();
       },
     });
     this.#sessions.add(session);
@@ -83,7 +83,7 @@ export class NodeServer {
 
   /**
    * Finds out whether another node will start the member again after it stops. This method first
-   * waits for closing nodes to disconnect, because they will not restart the member.
+   * waits for closing nodes to finish, because they will not restart the member.
    * @returns true if a node that can run the member is still connected
    */
   async hasSuccessor(): Promise<boolean> {
@@ -94,6 +94,17 @@ export class NodeServer {
     await Promise.all(Array.from(this.#sessions, (session) => session.frames.untilRead()));
     await this.#untilAll(({ phase }) => phase !== 'closing', CLOSING_WAIT_MS);
     return [...this.#sessions].some((session) => session.canTakeOver);
+  }
+
+  /**
+   * Whether a node runs work that ends by itself, or is closing. A node that does not answer in
+   * time counts as working, because its work may be blocking its event loop.
+   */
+  async isWorking(timeoutMs: number): Promise<boolean> {
+    const nodes = () => [...this.#sessions].filter(({ canTakeOver }) => canTakeOver);
+    for (const session of nodes()) session.askWork();
+    await this.#untilAll(({ work, canTakeOver }) => work !== 'asked' || !canTakeOver, timeoutMs);
+    return nodes().some(({ phase, work }) => phase === 'closing' || work !== 'idle');
   }
 
   /**
@@ -147,7 +158,7 @@ export class NodeServer {
 
   #untilAll(isDone: (session: NodeSession) => boolean, timeoutMs: number): Promise<void> {
     const areAllDone = () => [...this.#sessions].every(isDone);
-    return this.#phaseChanged.waitUntil(areAllDone, this.#clock, timeoutMs);
+    return this.#sessionChanged.waitUntil(areAllDone, this.#clock, timeoutMs);
   }
 
   #nodeService({ metrics }: Server): ServiceTable {

@@ -45,8 +45,8 @@ interface SessionParts {
   /** The memory budget of the current member. */
   budget(): MemoryBudget;
   whyNoLeader?(): string | null | undefined;
-  /** Called when `phase` has changed. */
-  onPhase?(): void;
+  /** Called when `phase` or `work` has changed. */
+  onChange?(): void;
 }
 
 /**
@@ -58,9 +58,11 @@ interface SessionParts {
  * is kept, and a node that does not read starts no new calls.
  */
 export class NodeSession {
-  /** The phase becomes `closing` or `drained` when the node sends the frame of that name. */
-  phase: 'open' | 'closing' | 'drained' | 'closed' = 'open';
-  /** False if the other end is the `raftkv` command-line tool, which cannot run the member. */
+  /** The node enters `closing`, `finished` and `drained` by sending the frame of that name. */
+  phase: 'open' | 'closing' | 'finished' | 'drained' | 'closed' = 'open';
+  /** The node's answer to the latest `askWork`. */
+  work: 'asked' | 'working' | 'idle' = 'idle';
+  /** False for the `raftkv` command-line tool, and for a node that has sent `finished`. */
   canTakeOver = true;
   readonly frames: FrameSocket<MemberHead, NodeHead>;
   readonly #calls = new SeededMap<number, NodeCall>();
@@ -91,6 +93,11 @@ export class NodeSession {
 
   notify(head: MemberHead): void {
     this.frames.send(NO_CALL, head);
+  }
+
+  askWork(): void {
+    if (this.work !== 'asked') this.notify({ kind: 'askWork' });
+    this.work = 'asked';
   }
 
   sendState(state: MemberState): void {
@@ -133,6 +140,14 @@ export class NodeSession {
 
   #onFrame(id: number, head: NodeHead | null, body: Buffer): void {
     if (head?.kind === 'closing' || head?.kind === 'drained') return this.#enter(head.kind);
+    if (head?.kind === 'finished') {
+      this.canTakeOver = false;
+      return this.#enter(head.kind);
+    }
+    if (head?.kind === 'work') {
+      this.work = head.isWorking ? 'working' : 'idle';
+      return this.parts.onChange?.();
+    }
     if (head?.kind === 'command') {
       this.canTakeOver = false;
       return;
@@ -269,6 +284,6 @@ export class NodeSession {
 
   #enter(phase: NodeSession['phase']): void {
     this.phase = phase;
-    this.parts.onPhase?.();
+    this.parts.onChange?.();
   }
 }

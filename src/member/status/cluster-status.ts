@@ -2,6 +2,7 @@ import { AlarmType } from '../../kv/alarms.js';
 import type { MemberRecord } from '../../kv/members.js';
 import { VERSION } from '../../lib/version.js';
 import { allMemberIds } from '../../raft/messages.js';
+import type { WorkResponse } from '../../rpc/generated/raftkv.raft.js';
 import type {
   BackupStatus,
   ClusterHealth,
@@ -37,6 +38,8 @@ export class StatusReporter {
   isolation: Finding | undefined;
   /** Set if the member takes scheduled backups. */
   describeBackups: (() => BackupStatus) | undefined;
+  /** Set if the member is embedded in an application. */
+  describeWork: (() => Promise<WorkResponse>) | undefined;
   certificateFindings: () => Finding[] = () => [];
   /** Set by runMajorityCheck while this member has no leader and reaches too few voters. */
   isMajorityLost = false;
@@ -170,6 +173,21 @@ export class StatusReporter {
     const timeoutMs = (isChecking ? 2 : 1) * electionTimeoutMs;
     const reply = await peerClient?.callPeer(id, { originId: memberId, request }, timeoutMs);
     return reply?.response?.case === 'status' ? reply.response.value : undefined;
+  }
+
+  /** Asks a peer about the work of its application. Undefined if the peer does not answer. */
+  async askAboutWork(id: bigint): Promise<WorkResponse | undefined> {
+    const { memberId: originId, electionTimeoutMs, peerClient, kv, clock } = this.context;
+    if (this.disconnectedIds.includes(id)) return undefined;
+    const request = { case: 'work', value: {} } as const;
+    const askedAt = clock.now();
+    const reply = await peerClient?.callPeer(id, { originId, request }, electionTimeoutMs);
+    if (reply?.response?.case === 'work') return reply.response.value;
+    // A member of an earlier release rejects the request at once, but it reports its status.
+    const isPrompt = clock.now() - askedAt < electionTimeoutMs / 2;
+    const isRunning = Boolean(reply) || (isPrompt && (await this.ask(id)) !== undefined);
+    if (!isRunning) return undefined;
+    return { isWorking: false, isStopping: kv().member(id)?.management?.isStopping === true };
   }
 
   /**
