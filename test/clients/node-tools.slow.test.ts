@@ -1,42 +1,21 @@
 import assert from 'node:assert/strict';
-import {
-  appendFileSync,
-  cpSync,
-  mkdirSync,
-  mkdtempSync,
-  readFileSync,
-  rmSync,
-  writeFileSync,
-} from 'node:fs';
-import { tmpdir } from 'node:os';
-import { dirname, join, resolve } from 'node:path';
+import { appendFileSync, cpSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { join, resolve } from 'node:path';
 import { before, beforeEach, test, type TestContext } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { fileURLToPath } from 'node:url';
-import { VERSION } from '../../src/lib/version.js';
 import { Running } from '../cli/processes.js';
 import { freePort } from '../cluster/ports.js';
 import { until } from '../until.js';
-import { readProjectFile, run } from './programs.js';
+import { binary, elsewhere, installTools, project, tarball } from './node-tools.js';
+import { run } from './programs.js';
 
 /* The packed package under the tools that Node.js applications use, installed from npm. */
 
-const root = fileURLToPath(new URL('../..', import.meta.url));
-/** Kept for the next run. Not below node_modules, which nodemon and Jest ignore. */
-const project = join(tmpdir(), 'raftkv-node-tools');
-const tarball = join(project, `raftkv-${VERSION}.tgz`);
-const binary = (name: string) => join(project, 'node_modules', '.bin', name);
 const tool = (name: string, ...args: string[]) => run(binary(name), args, { cwd: project });
 /** nodemon restarts a second after a change. */
 const QUIET_MS = 4_000;
 
-before(async () => {
-  cpSync(new URL('node-tools', import.meta.url), project, { recursive: true });
-  await run('npm', ['pack', '--ignore-scripts', '--pack-destination', project], { cwd: root });
-  // npm keeps an installed package of the same version.
-  rmSync(join(project, 'node_modules', 'raftkv'), { recursive: true, force: true });
-  await run('npm', ['install', '--prefer-offline', '--no-audit', tarball], { cwd: project });
-});
+before(installTools);
 
 beforeEach(() => {
   for (const data of ['data', 'next/data']) {
@@ -54,12 +33,6 @@ function start(t: TestContext, folder: string, ...command: string[]): Running {
     await running.ended;
   });
   return running;
-}
-
-function elsewhere(t: TestContext): string {
-  const folder = mkdtempSync(join(tmpdir(), 'raftkv-deployed-'));
-  t.after(() => rmSync(folder, { recursive: true, maxRetries: 5 }));
-  return folder;
 }
 
 const restarters = { nodemon: [binary('nodemon')], 'node --watch': [process.execPath, '--watch'] };
@@ -100,7 +73,6 @@ for (const bundler of ['turbopack', 'webpack']) {
     cpSync(new URL('node-tools/next', import.meta.url), cwd, { recursive: true });
     const env = { ...process.env, NEXT_TELEMETRY_DISABLED: '1' };
     await run(binary('next'), ['build', `--${bundler}`], { cwd, env });
-    // Not below the project, where it would find the installed packages.
     const machine = elsewhere(t);
     cpSync(join(cwd, '.next/standalone'), machine, { recursive: true, verbatimSymlinks: true });
     const port = await freePort();
@@ -112,79 +84,6 @@ for (const bundler of ['turbopack', 'webpack']) {
     assert.equal(await page('/features'), 'console 200, user 200', next.stdout + next.stderr);
   });
 }
-
-/** Work that takes no signal, and ends two seconds after the process has received SIGTERM. */
-const SEND_INVOICES = `
-export async function sendInvoices({ tick }: { tick: Date }) {
-  const stopping = new Promise((resolve) => process.once('SIGTERM', resolve));
-  console.log('began ' + tick.getTime());
-  await stopping;
-  await new Promise((resolve) => setTimeout(resolve, 2000));
-  console.log('ended ' + tick.getTime());
-}`;
-
-/** Writes the files that a guide shows, with a tick each second. Returns their folder. */
-function followGuide(name: string, folderOfWork: string): string {
-  const folder = join(project, name);
-  const page = readProjectFile(`docs/how-to/${name}.md`);
-  for (const [, file = '', code = ''] of page.matchAll(/^```[jt]s\n\/\/ (\S+)\n(.*?)^```/gms)) {
-    mkdirSync(dirname(join(folder, file)), { recursive: true });
-    writeFileSync(join(folder, file), code.replace('0 3 * * *', '* * * * * *'));
-  }
-  writeFileSync(join(folder, folderOfWork, 'send-invoices.ts'), SEND_INVOICES);
-  return folder;
-}
-
-/** Stops an application during a tick, which must complete. Returns the tick. */
-async function stopDuringTick(application: Running): Promise<number> {
-  const [, tick] = await application.said(/began (\d+)/);
-  application.signal('SIGTERM');
-  await application.said(new RegExp(`ended ${tick}`));
-  await application.ended;
-  assert.doesNotMatch(application.output, /error/i);
-  return Number(tick);
-}
-
-test('the guide for NestJS: a deploy neither interrupts nor repeats a tick', async (t) => {
-  const cwd = followGuide('nestjs', 'src');
-  const decorators = ['--experimentalDecorators', '--emitDecoratorMetadata'];
-  const options = ['--strict', '--declaration', '--skipLibCheck', '--module', 'nodenext'];
-  await run(binary('tsc'), [...decorators, ...options, '--outDir', 'dist', 'src/main.ts'], { cwd });
-  const settings = ['PORT=0', `DATA_DIR=${elsewhere(t)}`];
-  const deploy = async () => {
-    const nest = start(t, cwd, ...settings, process.execPath, 'dist/main.js');
-    await nest.said(/\[raftkv\].*became leader/);
-    return stopDuringTick(nest);
-  };
-  assert.ok((await deploy()) < (await deploy()));
-});
-
-test('the guide for Next.js: a deploy keeps the data, and completes a tick once', async (t) => {
-  const cwd = followGuide('nextjs', 'lib');
-  const env = { ...process.env, NEXT_TELEMETRY_DISABLED: '1' };
-  await run(binary('next'), ['build'], { cwd, env });
-  const [, variable = ''] = /^\$ (\S+) DATA_DIR=/m.exec(readProjectFile('docs/how-to/nextjs.md'))!;
-  const port = await freePort();
-  const deploy = (dataDir: string) => {
-    const machine = elsewhere(t);
-    cpSync(join(cwd, '.next/standalone'), machine, { recursive: true, verbatimSymlinks: true });
-    const settings = [variable, `DATA_DIR=${dataDir}`, `PORT=${port}`, 'HOSTNAME=127.0.0.1'];
-    return start(t, machine, ...settings, process.execPath, 'nextjs/server.js');
-  };
-  const dataDir = elsewhere(t);
-  let lastTick = 0;
-  for (const visits of [1, 2]) {
-    const next = deploy(dataDir);
-    await next.said(/began/);
-    const response = await fetch(`http://127.0.0.1:${port}/visits`, { method: 'POST' });
-    assert.equal(await response.json(), visits);
-    const tick = await stopDuringTick(next);
-    assert.ok(tick > lastTick);
-    lastTick = tick;
-  }
-  const careless = deploy('./data');
-  await careless.said(/is in the output of Next.js/).finally(() => careless.kill());
-});
 
 test('a bundle of webpack has no native code, and runs beside the installed package', async () => {
   const options = {

@@ -12,6 +12,7 @@ const UNSHARE = ['--net', '--mount', '--pid', '--mount-proc', '--kill-child'];
 export const isPrivileged = succeeds('unshare --net true');
 if (!isPrivileged) UNSHARE.push('--map-root-user');
 const INSIDE = 'IS_IN_SANDBOX';
+export const isInSandbox = Boolean(process.env[INSIDE]);
 /** The address of the tests and their DNS server on the network of the hosts. */
 const GATEWAY = 'fd00::1';
 const IPV4_GATEWAY = '10.0.0.254';
@@ -33,7 +34,7 @@ export function whyNoSandbox(): string | false {
  * @returns false inside the namespaces, otherwise the reason to skip the tests
  */
 export function enterSandbox(): string | false {
-  if (process.env[INSIDE]) return false;
+  if (isInSandbox) return false;
   const obstacle = whyNoSandbox();
   if (obstacle) return obstacle;
   const command = [process.execPath, ...process.execArgv, process.argv[1] ?? ''];

@@ -2,30 +2,50 @@ import assert from 'node:assert/strict';
 import { mkdirSync, mkdtempSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { transformSync } from 'esbuild';
-import { Running } from '../cli/processes.js';
+import { type Ending, Running } from '../cli/processes.js';
 import { PROJECT, readProjectFile, shell } from '../clients/programs.js';
 import type { Host as NetworkHost, Sandbox } from '../names/sandbox.js';
 import { until } from '../until.js';
 
-const NAME = 'api-headless.test';
+export const NAME = 'api-headless.test';
 export const TICK_MS = 2_000;
 export const TENANTS = [...'abcdef'];
+export const PEER_SETTINGS = { PEERS: `${NAME}:2380`, PEER_SECRET: 's'.repeat(32) };
 const SETTINGS = {
-  PEERS: `${NAME}:2380`,
-  PEER_SECRET: 's'.repeat(32),
+  ...PEER_SETTINGS,
   SCHEDULE: `*/${TICK_MS / 1_000} * * * * *`,
   REPORT_MS: '600',
 };
 
 /** Installs the example as an application would, and returns its path. It only loses its types. */
-export function installExample(folder: string): string {
+export function installExample(
+  folder: string,
+  source = readProjectFile('examples/service.ts'),
+): string {
   mkdirSync(join(folder, 'node_modules'));
   symlinkSync(PROJECT, join(folder, 'node_modules', 'raftkv'));
   symlinkSync(join(PROJECT, 'node_modules/fastify'), join(folder, 'node_modules/fastify'));
-  const source = readProjectFile('examples/service.ts');
   const program = join(folder, 'service.mjs');
   writeFileSync(program, transformSync(source, { loader: 'ts' }).code);
   return program;
+}
+
+/** How to run an application. */
+export interface Launch {
+  readonly start: (host: Host) => Running;
+  /** Resolves when a deploy may continue. */
+  readonly ready: (replica: Replica) => Promise<unknown>;
+  /** How the process ends after SIGTERM. */
+  readonly ending: Ending;
+}
+
+function launchExample({ folder }: Sandbox): Launch {
+  const program = installExample(folder);
+  const start = ({ tmpdir, enter }: Host) => {
+    const environment = { ...SETTINGS, TMPDIR: tmpdir, NODE_COMPILE_CACHE: `${program}.cache` };
+    return new Running([program], environment, { program: [...enter, process.execPath] });
+  };
+  return { start, ready: (replica) => replica.process.said(/Server listening/), ending: 0 };
 }
 
 /** A machine with its own addresses and temporary directory. */
@@ -44,36 +64,29 @@ export interface Line {
   readonly token?: number;
 }
 
-/** One process of the example. */
+/** One process of the application. */
 export class Replica {
   /** When it was killed, or has exited. */
   endedAt = Infinity;
   isKilled = false;
-  readonly #process: Running;
+  readonly process: Running;
   readonly #lines: Line[] = [];
   #parsed = 0;
 
   constructor(
     readonly host: Host,
-    program: string,
+    private readonly launch: Launch,
   ) {
-    const environment = {
-      ...SETTINGS,
-      TMPDIR: host.tmpdir,
-      NODE_COMPILE_CACHE: `${program}.cache`,
-    };
-    this.#process = new Running([program], environment, {
-      program: [...host.enter, process.execPath],
-    });
-    void this.#process.ended.then(() => (this.endedAt = Date.now()));
+    this.process = launch.start(host);
+    void this.process.ended.then(() => (this.endedAt = Date.now()));
   }
 
   get name(): string {
-    return `${this.host.link}/${this.#process.pid}`;
+    return `${this.host.link}/${this.process.pid}`;
   }
 
   get lines(): readonly Line[] {
-    const { stdout } = this.#process;
+    const { stdout } = this.process;
     const end = stdout.lastIndexOf('\n') + 1;
     const texts = stdout.slice(this.#parsed, end).split('\n');
     this.#parsed = end;
@@ -81,35 +94,40 @@ export class Replica {
     return this.#lines;
   }
 
-  async ready(): Promise<void> {
-    await this.#process.said(/Server listening/);
-  }
-
   async stop(): Promise<void> {
-    this.#process.signal('SIGTERM');
+    this.process.signal('SIGTERM');
     await until(`${this.name} has stopped`, () => this.endedAt < Infinity);
-    assert.equal(await this.#process.ended, 0, `${this.name}: ${this.#process.stderr}`);
+    assert.equal(
+      await this.process.ended,
+      this.launch.ending,
+      `${this.name}: ${this.process.stderr}`,
+    );
   }
 
   async kill(): Promise<void> {
     this.isKilled = true;
-    await this.#process.kill();
+    await this.process.kill();
   }
 }
 
-/** examples/service.ts on several hosts, which find each other by DNS. */
+/** An application on several hosts, which find each other by DNS. */
 export class Service {
   /** All processes that have ever run. */
   readonly replicas: Replica[] = [];
   readonly #hosts = new Set<Host>();
-  readonly #program: string;
 
-  constructor(private readonly sandbox: Sandbox) {
-    this.#program = installExample(sandbox.folder);
-  }
+  constructor(
+    private readonly sandbox: Sandbox,
+    private readonly launch = launchExample(sandbox),
+  ) {}
 
   get running(): Replica[] {
     return this.replicas.filter(({ endedAt }) => endedAt === Infinity);
+  }
+
+  async retire(replica: Replica): Promise<void> {
+    await replica.stop();
+    await this.removeHost(replica.host);
   }
 
   /** The host takes its files with it. */
@@ -126,9 +144,9 @@ export class Service {
 
   /** Resolves when all are ready. */
   async start(hosts: readonly Host[]): Promise<void> {
-    const started = hosts.map((host) => new Replica(host, this.#program));
+    const started = hosts.map((host) => new Replica(host, this.launch));
     this.replicas.push(...started);
-    await Promise.all(started.map((replica) => replica.ready()));
+    await Promise.all(started.map((replica) => this.launch.ready(replica)));
   }
 
   async startOnNewHosts(count: number): Promise<void> {

@@ -27,11 +27,6 @@ async function victims(service: Service): Promise<Replica[]> {
   return random.shuffle(service.running).sort((a, b) => Number(b === first) - Number(a === first));
 }
 
-async function retire(service: Service, replica: Replica): Promise<void> {
-  await replica.stop();
-  await service.removeHost(replica.host);
-}
-
 async function crash(service: Service, count: number): Promise<void> {
   const crashing = (await victims(service)).slice(0, count);
   const apartMs = random.below(2) * random.below(3_000 / count);
@@ -53,7 +48,7 @@ const EVENTS: Readonly<Record<string, (service: Service) => Promise<void>>> = {
       if (!isInPlace) await service.startOnNewHosts(1);
       const replica = (await victims(service)).find((one) => old.delete(one)) as Replica;
       if (isInPlace) await replica.stop().then(() => service.start([replica.host]));
-      else await retire(service, replica);
+      else await service.retire(replica);
     }
   },
   'a crash of one': (service) => crash(service, 1),
@@ -62,7 +57,7 @@ const EVENTS: Readonly<Record<string, (service: Service) => Promise<void>>> = {
   async scaling(service) {
     await service.startOnNewHosts(1 + random.below(2));
     const leaving = (await victims(service)).slice(1 + random.below(2));
-    await Promise.all(leaving.map((replica) => retire(service, replica)));
+    await Promise.all(leaving.map((replica) => service.retire(replica)));
     await service.startOnNewHosts(3 - service.running.length);
   },
   async 'a partition'(service) {
@@ -94,7 +89,7 @@ const RARE_EVENTS: typeof EVENTS = {
       witness.lines.some(({ time, reason }) => time > since && reason === GIVEN_UP),
     );
     await service.start([lost.host]);
-    await retire(service, witness);
+    await service.retire(witness);
   },
   async 'a stop of all'(service) {
     const all = await victims(service);
