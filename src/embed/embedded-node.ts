@@ -6,6 +6,7 @@ import { ConfigError } from '../config/errors.js';
 import { CLOSE, type CloseOptions, Closing } from '../coordination/closing.js';
 import { COORDINATOR, type CoordinatorOptions } from '../coordination/context.js';
 import { type Coordinator, createCoordinator } from '../coordination/coordinator.js';
+import { isAwaitedByOwnWork } from '../coordination/self-waits.js';
 import type { Call } from '../coordination/types.js';
 import { BootClock } from '../lib/clock.js';
 import { CLOSE_MARGIN_MS } from '../lib/limits.js';
@@ -271,7 +272,12 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
     this.#isForced ||= options?.force === true;
     this.#closing ??= this.#close();
     if (this.#isForced) void this.#closeCoordinators();
-    return this.#closing;
+    return this.#isForced ? this.#closing : this.#unlessOwnWork(this.#closing);
+  }
+
+  async #unlessOwnWork(closing: Promise<void>): Promise<void> {
+    const contexts = this.#coordinators().map(({ context }) => context);
+    if (!(await isAwaitedByOwnWork(contexts))) await closing;
   }
 
   /** The same as {@link close}, for `await using`. */

@@ -207,7 +207,7 @@ test('close() ends all waiting calls, also before the node is ready, and can be 
   ];
   const watcher = node.client().watch('a');
   const closing = node.close();
-  assert.equal(node.close(), closing);
+  await node.close();
   await Promise.all([closing, ...waiting]);
   for await (const response of watcher) {
     assert.fail(`${response.header.revision} arrived after the end`);
@@ -369,4 +369,15 @@ test('after a hot reload, the work of the new coordinator replaces the old work'
     node.coordinator({ logger: silentLogger }).lead('e', () => leaders.push(code));
     await until('the new code leads', () => leaders.at(-1) === code);
   }
+});
+
+test('work can await close() of its node, and is still recorded', async () => {
+  const dataDir = folder();
+  const node = await start({ dataDir, logger: silentLogger });
+  await node.ready();
+  await node.coordinator().once('task', () => node.close());
+  await node.close();
+  const next = await start({ dataDir });
+  await next.ready();
+  assert.deepEqual(await next.coordinator().once('task', () => 0), { ran: false });
 });
