@@ -10,8 +10,8 @@ const USAGE = `npm run test:upgrade -- COMMIT
 
 Builds COMMIT, such as the tag of the last release. Starts three members of that build, upgrades
 them one by one to the build in this folder while clients write, and rolls them back: without a
-peer secret, with one, with --join, and with --leave-on-stop. Fails if an acknowledged write is
-lost, or if the members differ. Then upgrades the library of a job. Needs git and tar.`;
+peer secret, with one, with TLS, with --join, and with --leave-on-stop. Fails if an acknowledged
+write is lost, or if the members differ. Then upgrades the library of a job. Needs git and tar.`;
 
 const [name, ...others] = process.argv.slice(2);
 if (name === undefined || name.startsWith('-') || others.length > 0) {

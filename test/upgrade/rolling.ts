@@ -8,10 +8,12 @@ import { versionsAt } from '../cluster/releases.js';
 import { keysOf, put } from '../cluster/restore.js';
 import { assertMembersEqual, assertNothingLost, Writers } from '../cluster/writers.js';
 import { describeData, fill } from '../compatibility/content.js';
+import { Authority } from '../tls/certificates.js';
 
 export type Build = 'earlier' | 'later';
 /** The paths of the programs. */
 export type Builds = Readonly<Record<Build, string>>;
+type Security = 'none' | 'secret' | 'TLS';
 
 /** The leader keeps so few entries that a member which was down needs a snapshot. */
 const SHORT_LOG = ['--snapshot-count=20', '--snapshot-catchup-entries=5'];
@@ -23,16 +25,30 @@ export function upgradeStatic(builds: Builds): void {
     startLate(t, builds.earlier, builds.later));
   test('the last member of a new cluster starts late, with the earlier build', (t) =>
     startLate(t, builds.later, builds.earlier));
-  test('upgrade and rollback without a peer secret', (t) => upgradeAndRollBack(t, builds, false));
-  test('upgrade and rollback with a peer secret', (t) => upgradeAndRollBack(t, builds, true));
+  test('upgrade and rollback without a peer secret', (t) => upgradeAndRollBack(t, builds, 'none'));
+  test('upgrade and rollback with a peer secret', (t) => upgradeAndRollBack(t, builds, 'secret'));
+  test('upgrade and rollback with TLS', (t) => upgradeAndRollBack(t, builds, 'TLS'));
 }
 
-async function prepare(t: TestContext, hasSecret: boolean) {
+function peerTlsArgs(t: TestContext): string[] {
+  const authority = new Authority();
+  t.after(() => authority.remove());
+  const { cert, key } = authority.issue('member');
+  return [
+    `--peer-cert-file=${cert}`,
+    `--peer-key-file=${key}`,
+    `--peer-trusted-ca-file=${authority.ca}`,
+    '--peer-client-cert-auth',
+  ];
+}
+
+async function prepare(t: TestContext, security: Security) {
   const cluster = await Cluster.prepare({
     program: 'raftkv',
     members: 3,
-    extraArgs: SHORT_LOG,
-    hasSecret,
+    extraArgs: [...SHORT_LOG, ...(security === 'TLS' ? peerTlsArgs(t) : [])],
+    peerScheme: security === 'TLS' ? 'https' : 'http',
+    hasSecret: security === 'secret',
   });
   t.after(() => cluster.destroy());
   const [first, second, third] = cluster.members as [MemberProcess, MemberProcess, MemberProcess];
@@ -53,7 +69,7 @@ const commandVersionAt = async (member: MemberProcess) => (await versionsAt(memb
  * one member changes to the other program, and the last one starts with it.
  */
 async function startLate(t: TestContext, program: string, otherProgram: string): Promise<void> {
-  const { cluster, first, second, third, start } = await prepare(t, false);
+  const { cluster, first, second, third, start } = await prepare(t, 'none');
   await start(program, first, second);
   await put(first, 'key');
   assert.equal(await second.terminate(), 0, second.log);
@@ -68,8 +84,8 @@ async function startLate(t: TestContext, program: string, otherProgram: string):
 }
 
 /** Changes the builds of the members, while clients write to all of them. */
-async function upgradeAndRollBack(t: TestContext, builds: Builds, hasSecret: boolean) {
-  const { cluster, first, second, third, start } = await prepare(t, hasSecret);
+async function upgradeAndRollBack(t: TestContext, builds: Builds, security: Security) {
+  const { cluster, first, second, third, start } = await prepare(t, security);
   const clientOf = ({ endpoint }: MemberProcess) => {
     const client = new RemoteClient({ endpoints: [endpoint], commandTimeoutMs: 60_000 });
     t.after(() => client.close());
