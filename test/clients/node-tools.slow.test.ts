@@ -145,6 +145,14 @@ for (const [name, ...args] of [['bun'], ['deno', 'run', '--allow-all']] as const
   test(`${name} runs an embedded member and a simulated cluster`, async () => {
     assert.equal(await tool(name, ...args, 'runtime.mjs'), 'embedded b, in memory b\n');
   });
+
+  for (const security of ['none', 'secret', 'TLS']) {
+    test(`members on ${name} reconnect 2,000 times, security: ${security}`, async () => {
+      const ports = [await freePort(), await freePort(), await freePort()].map(String);
+      const output = await tool(name, ...args, 'reconnecting.mjs', security, ...ports);
+      assert.equal(output, 'all members serve\n');
+    });
+  }
 }
 
 test('members on Node.js, Bun and Deno form a cluster with a secret', async (t) => {

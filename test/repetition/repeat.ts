@@ -14,7 +14,7 @@ import { until } from '../until.js';
 const CALLERS = 20;
 const WARM_UP = 500;
 /** With 10,000 repetitions, this detects a leak of 150 bytes per call. */
-const MAX_GROWTH_BYTES = 1_500_000;
+export const MAX_GROWTH_BYTES = 1_500_000;
 const TIMEOUT_MS = 60_000;
 /** How often the machine may stall for a second during one test. */
 const MAX_STALLS = 3;
@@ -114,7 +114,7 @@ function unexpectedLines(logger: Log): Log['lines'] {
 }
 
 /** The memory in use, without compiled code, which grows by about 1 MB as V8 optimizes a case. */
-function dataBytes(): number {
+export function dataBytes(): number {
   const usedBytes = bufferBytes() + heapBytes();
   const code = getHeapCodeStatistics();
   return usedBytes - code.code_and_metadata_size - code.bytecode_and_metadata_size;

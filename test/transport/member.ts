@@ -3,7 +3,9 @@ import { SystemClock } from '../../src/lib/clock.js';
 import { silentLogger } from '../../src/lib/logger.js';
 import { type HandshakeParts, MemberHandshake } from '../../src/lifecycle/handshake.js';
 import type { PeerCallHandler, PeerHandler } from '../../src/raft/ports.js';
+import { DEFAULT_RULES } from '../../src/tls/certificate-files.js';
 import { PeerSecret, type Secrets } from '../../src/tls/peer-secret.js';
+import { openTls } from '../../src/tls/port-tls.js';
 import type { RpcName, Rpcs } from '../../src/transport/messages.js';
 import type { PeerOptions } from '../../src/transport/peer.js';
 import {
@@ -32,6 +34,30 @@ export function knowing(...ids: readonly bigint[]): Knowledge {
 export function secretOf(lines: readonly string[], isOptional = false): Promise<PeerSecret> {
   const read = async () => [...lines] as unknown as Secrets;
   return PeerSecret.open({ files: [], read }, isOptional, silentLogger);
+}
+
+/** The TLS settings of a member with these files. */
+export function tlsOf(pair: { readonly cert: string; readonly key: string }, ca: string) {
+  const named = (path: string) => ({ option: '', path });
+  const [cert, key] = [named(pair.cert), named(pair.key)];
+  return openTls(
+    {
+      cert,
+      key,
+      clientCert: cert,
+      clientKey: key,
+      ca: named(ca),
+      crl: null,
+      isAuto: false,
+      autoValidityYears: 1,
+      rules: DEFAULT_RULES,
+      requiresClientCertificate: false,
+      checksOrigin: false,
+      allowed: { commonNames: [], hostnames: [] },
+    },
+    { dataDir: '', port: 'peer', hosts: [] },
+    silentLogger,
+  );
 }
 
 /** The real handshake of a member that has a leader, and accepts every incarnation. */

@@ -7,13 +7,10 @@ import { createServer as createHttp2Server } from 'node:http2';
 import { createServer as createHttpsServer } from 'node:https';
 import type { AddressInfo, Server } from 'node:net';
 import { after, test, type TestContext } from 'node:test';
-import { silentLogger } from '../../src/lib/logger.js';
-import { DEFAULT_RULES } from '../../src/tls/certificate-files.js';
 import type { PeerSecret } from '../../src/tls/peer-secret.js';
-import { openTls } from '../../src/tls/port-tls.js';
 import { Authority } from '../tls/certificates.js';
 import { until } from '../until.js';
-import { knowing, secretOf, TestMember } from './member.js';
+import { knowing, secretOf, TestMember, tlsOf } from './member.js';
 import { PEER } from './messages.js';
 
 const ME = 1n;
@@ -22,26 +19,7 @@ const SECRET = await secretOf(['a']);
 const authority = new Authority();
 after(() => authority.remove());
 const pair = authority.issue('member');
-const named = (path: string) => ({ option: '', path });
-const [cert, key] = [named(pair.cert), named(pair.key)];
-const tls = await openTls(
-  {
-    cert,
-    key,
-    clientCert: cert,
-    clientKey: key,
-    ca: named(authority.ca),
-    crl: null,
-    isAuto: false,
-    autoValidityYears: 1,
-    rules: DEFAULT_RULES,
-    requiresClientCertificate: false,
-    checksOrigin: false,
-    allowed: { commonNames: [], hostnames: [] },
-  },
-  { dataDir: '', port: 'peer', hosts: [] },
-  silentLogger,
-);
+const tls = await tlsOf(pair, authority.ca);
 
 async function addressOf(t: TestContext, server: Server): Promise<string> {
   t.after(() => server.close());
