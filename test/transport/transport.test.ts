@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict';
+import { Socket } from 'node:net';
 import { test, type TestContext } from 'node:test';
 import type { PeerCredentials } from '../../src/member/identity/member-identity.js';
 import { makeEntry } from '../../src/raft/entry-codec.js';
@@ -54,6 +55,24 @@ test('a reply counts however late it is, and in any order', async (t) => {
     (await Promise.all(calls)).map((reply) => reply?.readIndex),
     terms.map((term) => 10 * term),
   );
+});
+
+test('many requests do not take one turn of the event loop each', async (t) => {
+  const { me } = await pair(t);
+  const ask = () => me.transport.readIndex(PEER, sampleArgs(ME).readIndex);
+  assert.ok(await ask());
+  const writes = t.mock.method(Socket.prototype, 'write').mock;
+  const replies = await Promise.all(Array.from({ length: 1_000 }, ask));
+  assert.ok(!replies.includes(null));
+  assert.ok(writes.callCount() < 100, `${writes.callCount()} writes`);
+});
+
+test('ignores the proxy variables of the environment', async (t) => {
+  const { env } = process;
+  t.after(() => (process.env = env));
+  process.env = { grpc_proxy: 'http://127.0.0.1:1', https_proxy: 'http://127.0.0.1:1' };
+  const { me } = await pair(t);
+  assert.ok(await me.transport.readIndex(PEER, sampleArgs(ME).readIndex));
 });
 
 test('resolves to null when the peer does not reply or fails', async (t) => {
