@@ -26,7 +26,7 @@ function missingForLua(): string | false {
 }
 
 const libraries = [
-  { name: 'Go: clientv3 3.7.1', folder: 'go', skip: missing('go'), command: 'go run .' },
+  { name: 'Go: clientv3 3.7.5', folder: 'go', skip: missing('go'), command: 'go run .' },
   {
     name: 'Go: clientv3 3.5.36',
     folder: 'go',
