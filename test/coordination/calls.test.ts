@@ -125,3 +125,12 @@ test('a lock that waits with the signal of another lock ends when that lock is l
   await settle();
   assert.equal(codeOf(waiting.error), 'COORDINATION_LEASE_LOST');
 });
+
+test('a transaction reads and deletes all keys of a prefix', async () => {
+  const { coordinator } = (await world()).join();
+  for (const key of ['a/1', 'a/2', 'b']) await coordinator.put(key, '');
+  const range = { prefix: 'a/' };
+  const { results } = await coordinator.txn({ then: [{ get: range }, { delete: range }] });
+  assert.match(JSON.stringify(results[0]), /a\/1.*a\/2/);
+  assert.deepEqual(await coordinator.keys(''), ['b']);
+});

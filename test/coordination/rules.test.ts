@@ -392,3 +392,23 @@ test('rebalancing leaves no tasks behind for an item that stays', async () => {
   };
   assert.ok((await promisesOfClosing(30)) < 2 * (await promisesOfClosing(2)));
 });
+
+test('a mirror notices a new store that differs only by an additional key', async () => {
+  await using stage = await Stage.open();
+  const { store, channel, coordinator } = stage;
+  await store.client.put('elsewhere', '');
+  const map = await coordinator.mirror('flags/');
+  await stage.pass(100);
+  channel.isConnected = false;
+  await store.createAnew();
+  await store.client.put('flags/a', 'new');
+  channel.isConnected = true;
+  await stage.until('the map has the key', () => map.has('flags/a'));
+});
+
+test("an outage that etcd's proxy reports with the status UNKNOWN is no refusal", async () => {
+  await using stage = await Stage.open();
+  stage.channel.intercept = () => new ChannelError(Status.UNKNOWN, EtcdError.leaderChanged);
+  const expected = { code: 'CLIENT_UNAVAILABLE', maybeApplied: true };
+  await assert.rejects(stage.coordinator.put('k', ''), expected);
+});
