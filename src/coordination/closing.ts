@@ -80,6 +80,7 @@ export class Closing {
   /** Makes coordinators wait for each other, because the work of one may call another. */
   static join(group: readonly Closing[]): void {
     for (const closing of group) closing.#group = group;
+    for (const closing of group) closing.#changed.notifyAll();
   }
 
   /** Whether work is running that ends by itself, and that began before step 1. */
@@ -100,9 +101,9 @@ export class Closing {
     return child;
   }
 
-  /** Whether this closing waits for the work of `other`. */
+  /** Whether `other` is this closing or one of its children. */
   covers(other: Closing): boolean {
-    return other === this || this.#group.includes(other.root);
+    return other === this || other.root === this;
   }
 
   /**
@@ -158,6 +159,19 @@ export class Closing {
     return this.#end;
   }
 
+  /**
+   * Like `close`, but does not wait for the work of the other coordinators in its group, because
+   * that work may be the caller. Their node completes the closing.
+   */
+  async closeOwnPart(options?: CloseOptions): Promise<void> {
+    const closing = this.close(options);
+    while (!this.ended.aborted && !this.#isForced) {
+      if (this.#holds.size === 0 && this.#group.some((one) => one.#holds.size > 0)) return;
+      await this.#changed.wait();
+    }
+    await closing;
+  }
+
   async #run(): Promise<void> {
     const { clock, logger } = this.settings;
     const reason = closed(this.name);
@@ -174,6 +188,7 @@ export class Closing {
       logger.warn(fields, 'close() releases locks that were still held after closeGraceMs');
     }
     this.#ended.abort(reason);
+    this.#changed.notifyAll();
     // The calls that were just aborted may revoke their leases as they clean up. Yield to the event
     // loop so that these revocations are in `open` before the loop below waits for them.
     await new Promise<void>((resolve) => clock.defer(resolve));

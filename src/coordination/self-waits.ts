@@ -37,7 +37,7 @@ export function trackWork(name: string, work: Work) {
 /** Implements the public `close` methods that wait for work. */
 export async function closeFromApplication(context: Context, options?: CloseOptions) {
   checkOptions('close', options, CLOSE);
-  const closed = context.closing.close(options);
+  const closed = context.closing.closeOwnPart(options);
   if (options?.force || !(await isAwaitedByOwnWork([context]))) await closed;
 }
 

@@ -277,7 +277,8 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
 
   async #unlessOwnWork(closing: Promise<void>): Promise<void> {
     const contexts = this.#coordinators().map(({ context }) => context);
-    if (!(await isAwaitedByOwnWork(contexts))) await closing;
+    if (!(await isAwaitedByOwnWork(contexts))) return closing;
+    closing.catch((err: unknown) => this.#link.logger.error({ err }, 'failed to close the node'));
   }
 
   /** The same as {@link close}, for `await using`. */

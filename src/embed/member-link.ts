@@ -66,7 +66,7 @@ export class MemberLink extends EventEmitter<LinkEvents> implements Link {
 
   private constructor(
     private readonly plan: MemberPlan,
-    private readonly logger: Logger,
+    readonly logger: Logger,
   ) {
     super();
     this.on('change', () => this.#changed.notifyAll());

@@ -73,7 +73,7 @@ export class PeerConnection {
     useSocket(this.#client, connected, (session) => this.#onSession(session));
   }
 
-  /** Opens a call with any number of messages. PeerStream limits how many wait to be sent. */
+  /** Opens a call with any number of messages. PeerStream limits the requests that wait. */
   stream(path: string, onMessage: (message: Buffer) => void): MessageStream {
     const call = this.#start(path, onMessage);
     return {

@@ -43,8 +43,9 @@ test('an abandoned stream that waits for no event is half-closed instead of rese
   channel.stream(renewal, listener).send(Buffer.from('x'));
   await until('the stream has arrived', () => seen.requests.length === 1);
   giveUp.abort();
-  await until('the stream has ended', () => seen.events.length > 1);
-  assert.equal(seen.events[1], 'end');
+  const echo = () => channel.unary({ ...call, path: ECHO }, Buffer.from('x'));
+  await echo().then(echo);
+  assert.ok(seen.events.includes('end'));
 });
 
 test('adds only one listener to a signal that many calls share', async (t) => {

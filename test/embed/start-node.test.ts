@@ -254,7 +254,7 @@ test('work can use all methods of the node while close() waits for it', async ()
     const late = node.coordinator(patient);
     const entry = await late.withLock('inner', () => late.get('key'), lasting);
     // This must not wait for the work of the other coordinator, which is the caller.
-    await late.close();
+    await new Promise<void>((resolve) => void late.close().then(() => resolve()));
     return entry?.value;
   };
   assert.equal(await node.coordinator(patient).withLock('outer', work, lasting), 'value');

@@ -10,6 +10,8 @@ import type { Member } from '../../member/member.js';
 import type { WorkResponse } from '../../rpc/generated/raftkv.raft.js';
 
 const POLL_MS = 50;
+/** What to assume about a peer that is connected, but too busy to answer. */
+const UNKNOWN: WorkResponse = { isWorking: true, isStopping: true };
 const REMEDY =
   'Ignore this if you are stopping all replicas. Otherwise start this replica again with its ' +
   'data directory. To scale below the number of voters, use the option cluster without dataDir';
@@ -63,6 +65,7 @@ export class PeerWork {
     const pending = new Set(members().flatMap(({ id }) => (id === memberId ? [] : id)));
     const answered = new Condition();
     const ask = async (id: bigint): Promise<void> => {
+      if (!this.#answers.has(id)) this.#answers.set(id, UNKNOWN);
       const answer = await reporter.askAboutWork(id);
       if (answer) this.#answers.set(id, answer);
       else if (reporter.disconnectedIds.includes(id)) this.#answers.delete(id);
