@@ -5,7 +5,8 @@ FROM node:24-bookworm-slim AS build
 WORKDIR /src
 COPY package.json package-lock.json ./
 RUN npm ci --ignore-scripts
-COPY tsconfig.json tsconfig.build.json esbuild.config.js ./
+COPY tsconfig.json tsconfig.build.json ./
+COPY scripts/build.js scripts/
 COPY proto proto
 COPY src src
 # For `raftkv --version`. `npm run image` sets it; otherwise the commit is unknown.

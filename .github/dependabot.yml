@@ -23,7 +23,7 @@ updates:
         update-types: ['version-update:semver-major']
 
   - package-ecosystem: npm
-    directory: /.ci/site
+    directory: /scripts/site
     schedule: { interval: monthly }
     cooldown: { default-days: 7 }
     groups:

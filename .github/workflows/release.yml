@@ -39,9 +39,9 @@ jobs:
           environment-name: release
           create-args: ${{ env.HELM }} ${{ env.SYFT }}
       - run: npm ci
-      - run: .ci/release notes
-      - run: .ci/release chart
-      - run: .ci/release package
+      - run: scripts/release notes
+      - run: scripts/release chart
+      - run: scripts/release package
       - run: npm test
       - uses: actions/upload-artifact@v4
         with:
@@ -71,7 +71,7 @@ jobs:
         with:
           environment-name: release
           create-args: ${{ env.SYFT }}
-      - run: .ci/release image ${{ matrix.architecture }}
+      - run: scripts/release image ${{ matrix.architecture }}
       - uses: actions/upload-artifact@v4
         with:
           name: release-${{ matrix.architecture }}
@@ -110,11 +110,11 @@ jobs:
           host=${IMAGE_REGISTRY%%/*}
           docker login "$host" --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
           helm registry login "$host" --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
-      - run: .ci/release publish
+      - run: scripts/release publish
         env:
           # A secret of the environment. Only the first release needs it.
           NODE_AUTH_TOKEN: ${{ secrets.NPM_TOKEN }}
-      - run: .ci/release announce
+      - run: scripts/release announce
         env:
           GH_TOKEN: ${{ github.token }}
 

@@ -25,9 +25,9 @@ jobs:
       - uses: actions/setup-node@v4
         with:
           node-version: 24
-      - run: npm ci && npm ci --prefix .ci/site
-      - run: npm run build --prefix .ci/site
-      - run: npm test --prefix .ci/site
+      - run: npm ci && npm ci --prefix scripts/site
+      - run: npm run build --prefix scripts/site
+      - run: npm test --prefix scripts/site
       - uses: actions/upload-pages-artifact@v3
         with:
-          path: .ci/site/dist/html
+          path: scripts/site/dist/html

@@ -103,7 +103,7 @@ export class MemberThread {
  * Finds the script for the worker thread. It looks in this module's package and, in case this
  * module was bundled, in an installed raftkv package. It avoids `require.resolve` and `new URL`,
  * because bundlers rewrite them. Tools that trace dependencies still find the script, because
- * esbuild.config.js adds a reference to it.
+ * scripts/build.js adds a reference to it.
  */
 function findProgram(): string {
   // In a CommonJS bundle, `import.meta` is empty.
