@@ -55,7 +55,7 @@ export interface ClientServiceOptions {
   /** Unary calls that take longer than this are logged. By default, slow calls are not logged. */
   readonly slowRequestMs?: number;
   /** The scheme for authentication tokens. The default is `SimpleTokens`. */
-  readonly tokens?: TokenScheme;
+  readonly tokens?: TokenScheme | undefined;
   /**
    * Whether a call that has no token is authenticated by the common name in the client's
    * certificate (`--client-cert-auth`).

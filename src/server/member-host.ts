@@ -12,7 +12,7 @@ import { allUrls } from '../lifecycle/survey.js';
 import type { Member } from '../member/member.js';
 import type { MemberOptions } from '../member/options.js';
 import { connectionLimitsOfProcess } from '../net/descriptors.js';
-import { defaultRaftOptions } from '../raft/options.js';
+import { defaultRaftOptions, type RaftOptions } from '../raft/options.js';
 import type { ServiceTable } from '../rpc/handlers.js';
 import { ReceiveLimit } from '../rpc/receive-limit.js';
 import type { openDataDirectory } from '../storage/leveldb/level-disk.js';
@@ -224,6 +224,6 @@ function memberOptions(config: ServerConfig, identity: NewIdentity): Required<Me
       preVote: config.preVote,
       snapshotCount: config.snapshotCount,
       snapshotCatchupEntries: config.snapshotCatchupEntries,
-    },
+    } satisfies Required<RaftOptions>,
   };
 }

@@ -2,7 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { Bcrypt } from '../api/auth/bcrypt.js';
 import { createInitialRoot } from '../api/auth/initial-root.js';
 import type { AuditLog } from '../api/interceptors/audit-log.js';
-import { clientServices } from '../api/services.js';
+import { type ClientServiceOptions, clientServices } from '../api/services.js';
 import { ScheduledBackups } from '../backup/schedule.js';
 import { openBackupStore } from '../backup/stores/location.js';
 import { ConfigError } from '../config/errors.js';
@@ -17,6 +17,9 @@ import { monitorCertificates } from './certificate-expiry.js';
 import { API, certificatesInUse } from './keys.js';
 import { type ListenerParts, openClientListeners } from './listeners.js';
 import type { Startup } from './startup.js';
+
+/** The server must set each option of the services, except those that only tests replace. */
+type ConfiguredOptions = Required<Omit<ClientServiceOptions, 'clock' | 'random' | 'unixSeconds'>>;
 
 /** Interval at which a starting member checks whether it is ready. */
 const READY_POLL_MS = 10;
@@ -114,9 +117,9 @@ async function openServices(startup: Startup, member: Member, audit: AuditLog | 
     slowRequestMs: config.warningUnaryRequestDurationMs,
     usesCertificates: config.clientCertAuth,
     tracing,
-    ...(audit && { audit: { sink: audit.record, level: config.auditLogLevel } }),
-    ...(tokens && { tokens }),
-  });
+    audit: audit ? { sink: audit.record, level: config.auditLogLevel } : undefined,
+    tokens: tokens ?? undefined,
+  } satisfies ConfiguredOptions);
 }
 
 function scheduledBackups({ config, logger }: Startup, member: Member) {
