@@ -16,6 +16,7 @@ import { build } from 'esbuild';
 const FOLDER = 'dist/program';
 const ESM = 'dist/esm';
 const COMMONJS = 'dist/commonjs';
+/** Code for Node.js is not minified, so that a stack trace leads to readable lines. */
 const NODE = {
   bundle: true,
   // Packages are loaded from node_modules, where scanners see them and overrides replace them.
@@ -23,9 +24,6 @@ const NODE = {
   platform: 'node',
   target: 'node20',
   logLevel: 'warning',
-  // Names and lines remain, so that stack traces are useful.
-  minifyWhitespace: true,
-  lineLimit: 120,
   metafile: true,
 };
 const TO_COMMONJS = {
@@ -37,12 +35,18 @@ const TO_COMMONJS = {
 };
 /** Node.js defines these with getters, which V8 would call at each use. */
 const READ_GLOBALS = 'const { Buffer, performance, process } = globalThis;';
+/** esbuild keeps these on fields and methods, but the source of a bundle stays in memory. */
+const DOC_COMMENTS = /^ +\/\*\*\s[^]*?\*\/\n?/gm;
 /** The files of all bundles, to find the packages among them. */
 const sources = [];
 
 async function bundle(options) {
   const { metafile } = await build({ ...NODE, ...options });
   sources.push(...Object.keys(metafile.inputs));
+  if (options.minify) return;
+  for (const file of Object.keys(metafile.outputs)) {
+    writeFileSync(file, readFileSync(file, 'utf8').replace(DOC_COMMENTS, ''));
+  }
 }
 
 for (const folder of [FOLDER, ESM, COMMONJS]) {
@@ -172,7 +176,6 @@ await bundle({
   packages: 'bundle',
   loader: { '.html': 'copy', '.svg': 'copy' },
   minify: true,
-  lineLimit: 0,
   format: 'esm',
   platform: 'browser',
   target: ['chrome123', 'firefox120', 'safari17.5'],

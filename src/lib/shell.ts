@@ -17,5 +17,6 @@ export function shellExport(name: string, value: string): string {
 
 function quoted(text: string): string {
   // PowerShell also takes typographic quotation marks for quotes.
-  return `'${isPowerShell() ? text.replace(/['‘-‛]/g, '$&$&') : text.replaceAll("'", "'\\''")}'`;
+  if (isPowerShell()) return `'${text.replace(/['\u2018-\u201b]/g, '$&$&')}'`;
+  return `'${text.replaceAll("'", "'\\''")}'`;
 }

@@ -64,7 +64,7 @@ export const MISTAKES: Record<string, Mistake> = {
   'late-signal': {
     description: 'an owner that is cut off trusts its lease for too long',
     file: LIBRARY,
-    code: 'VALID_FRACTION = .9',
+    code: 'VALID_FRACTION = 0.9',
     replacement: '$& * 3',
     // The application does not own anything at every moment.
     command: ['recipes', ...Array<string>(3).fill('--fault=cut off an application')],
@@ -159,8 +159,8 @@ export const MISTAKES: Record<string, Mistake> = {
 /** Plants a mistake in all processes that this one starts from now on. No file is changed. */
 export function plant(mistake: Mistake): void {
   const file = join(PROJECT, mistake.file);
-  // The bundler breaks lines anywhere, even in strings, and appends digits to some names.
-  const gap = String.raw`\d*(?:\\?\s)*`;
+  // The bundler chooses its own line breaks, and appends digits to some names.
+  const gap = String.raw`\d*\s*`;
   const characters = mistake.code.match(/\S/g)!.map((one) => one.replace(/\W/, '\\$&'));
   const places = [...readFileSync(file, 'utf8').matchAll(new RegExp(characters.join(gap), 'g'))];
   const problem = `${mistake.file} has \`${mistake.code}\` ${places.length} times`;

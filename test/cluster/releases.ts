@@ -18,15 +18,12 @@ export function release(parent: string, version: string): string {
   return executable;
 }
 
-/**
- * Replaces a text in `raftkv server` of a release. The program has no unnecessary spaces, but a
- * line can end between any two tokens.
- */
+/** Replaces a text in `raftkv server` of a release. The program can have further white space. */
 export function patch(executable: string, text: string, replacement: string): void {
   const path = join(dirname(executable), '..', 'dist', 'program', 'server.cjs');
   const program = readFileSync(path, 'utf8');
   const characters = text.split('').map((character) => character.replace(/\W/, '\\$&'));
-  const pattern = new RegExp(characters.join('\n?'));
+  const pattern = new RegExp(characters.join('\\s*'));
   if (program.split(pattern).length !== 2) throw new Error(`${path} must contain ${text} once`);
   writeFileSync(path, program.replace(pattern, replacement));
 }

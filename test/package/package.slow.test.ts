@@ -90,6 +90,38 @@ test('CommonJS requires the package, also where it cannot require an ES module',
   assert.equal(await printed('--no-experimental-require-module', 'app.cjs'), `${used}, a copy\n`);
 });
 
+for (const [bundle, call, ...flags] of [
+  ['esm', "require('raftkv/client').connect({ endpoints: [] })"],
+  [
+    'commonjs',
+    "require('raftkv/client').connect({ endpoints: [] })",
+    '--no-experimental-require-module',
+  ],
+  ['program', "require('./node_modules/raftkv/dist/program/server.cjs').main(null)"],
+] as const) {
+  test(`a stack trace from dist/${bundle} leads to one statement and its source file`, async () => {
+    const script = `(async () => ${call})().catch((error) => console.log(error.stack))`;
+    const stack = await printed(...flags, '--eval', script);
+    const frame = new RegExp(`(node_modules/raftkv/dist/${bundle}/.+?):(\\d+):`);
+    const [, file = '', line] = frame.exec(stack) ?? assert.fail(stack);
+    const lines = readFileSync(join(project, file), 'utf8').split('\n').slice(0, Number(line));
+    const heading = lines.findLast((text) => text.startsWith('// src/'));
+    assert.ok(heading, `${file} does not name the source of line ${line}`);
+    // The bundler removes types, changes quotes, and appends digits to some names.
+    const words = lines.at(-1)!.match(/[a-z]+/gi)!;
+    const source = readFileSync(join(root, heading.slice('// '.length)), 'utf8');
+    assert.ok(new RegExp(words.join('.*?\\s*')).test(source), `${heading}: ${lines.at(-1)}`);
+  });
+}
+
+test('V8 can keep the source of the bundles in one byte per character', () => {
+  for (const file of ['program/server.cjs', 'program/main.cjs', 'commonjs/library.js']) {
+    const code = readFileSync(join(project, 'node_modules/raftkv/dist', file), 'utf8');
+    const wide = code.split('\n').filter((line) => /[\u0100-\uffff]/.test(line));
+    assert.deepEqual(wide, [], 'write characters outside Latin-1 as \\u escapes');
+  }
+});
+
 // As an override or `npm audit fix` would replace them.
 for (const [name, ...args] of [
   ['yargs', '--help'],
