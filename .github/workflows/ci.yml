@@ -57,6 +57,9 @@ jobs:
       fail-fast: false
       matrix:
         os: [windows-2025, macos-15, ubuntu-24.04-arm]
+        node: [22]
+        include:
+          - { os: ubuntu-24.04, node: 26 }
     runs-on: ${{ matrix.os }}
     timeout-minutes: 20
     steps:
@@ -65,7 +68,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v4
         with:
-          node-version: 22
+          node-version: ${{ matrix.node }}
           cache: npm
       - run: npm ci
       - run: npm test
