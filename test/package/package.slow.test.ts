@@ -51,6 +51,10 @@ before(async () => {
   const tarball = join(project, `raftkv-${manifest.version}.tgz`);
   await run('tar', ['-xzf', tarball, '-C', modules], { timeout: TIMEOUT_MS });
   await run('mv', [join(modules, 'package'), join(modules, 'raftkv')]);
+  await run(process.execPath, ['scripts/published-pages.js', join(modules, 'raftkv')], {
+    cwd: root,
+    env: { REPOSITORY_URL: 'https://example.com/Owner/raftkv', IMAGE_REGISTRY: 'localhost/Owner' },
+  });
   symlinkSync(join('..', 'raftkv', 'bin', 'raftkv'), join(modules, '.bin', 'raftkv'));
   const ofExamples = ['@types/node', 'fastify', 'zod'];
   for (const name of [...Object.keys(manifest.dependencies), ...ofExamples]) link(name);
@@ -426,6 +430,21 @@ test('each link in a page of the package leads to a file of the package', () => 
   );
   assert.deepEqual(dead, [], 'name files that are only in the repository without a link');
   assert.ok(pages.includes('docs/reference/coordination.md'));
+});
+
+test('the published pages say how to get the package, the image and the chart', () => {
+  const installed = join(project, 'node_modules', 'raftkv');
+  const read = (page: string) => readFileSync(join(installed, page), 'utf8').replace(/\s+/g, ' ');
+  const readme = read('README.md');
+  assert.match(readme, /\$ npm install raftkv(@next)? && npx raftkv dev /);
+  assert.ok(readme.includes(`\`localhost/owner/raftkv:${manifest.version}\``));
+  assert.ok(readme.includes('`oci://localhost/owner/charts/raftkv`'));
+  const needsClone =
+    /no publi\w+ (package|image)|npm pack\b|\$ (bin\/raftkv|npm start)|raftkv config\/helm/;
+  const outdated = readdirSync(installed, { recursive: true, encoding: 'utf8' }).filter(
+    (file) => file.endsWith('.md') && needsClone.test(read(file)),
+  );
+  assert.deepEqual(outdated, [], 'add the passage to scripts/published-pages.js');
 });
 
 /** What files need on a disk with blocks of 4 KiB, without the packages in `folder`. */
