@@ -107,7 +107,7 @@ test('the check of numbers finds wrong and unmarked ones', () => {
 
 test('source files that the documentation names exist', () => {
   const missing = pages.flatMap((page) =>
-    [...read(page).matchAll(/`((?:src|test|proto|config|examples|docs|bin)\/[\w./-]*)`/g)]
+    [...read(page).matchAll(/`((?:src|test|proto|config|examples|docs|bin|scripts)\/[\w./-]*)`/g)]
       .map(([, path = '']) => path)
       .filter((path) => !path.startsWith('src/rpc/generated') && !existsSync(join(root, path)))
       .map((path) => `${relative(root, page)}: ${path}`),
@@ -189,8 +189,9 @@ test('functions, classes and fields that the descriptions of the code name exist
   );
 });
 
-test('the examples in CONTRIBUTING.md are lines of the files that they name, in this order', () => {
-  const examples = [...read(join(root, 'CONTRIBUTING.md')).matchAll(/^```diff\n([\s\S]*?)^```$/gm)];
+test('the examples for contributors are lines of the files that they name, in this order', () => {
+  const recipes = read(join(root, 'docs/contributing/recipes.md'));
+  const examples = [...recipes.matchAll(/^```diff\n([\s\S]*?)^```$/gm)];
   assert.equal(examples.length, 3);
   for (const [, example = ''] of examples) {
     for (const [, path = '', lines = ''] of example.matchAll(
