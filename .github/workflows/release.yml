@@ -1,5 +1,5 @@
-# Publishes a version when its tag is pushed. See "Release a version" in CONTRIBUTING.md.
-# Jobs that install npm packages have no credentials, and no job reads a cache.
+# Publishes a version when its tag is pushed. See docs/contributing/release.md.
+# Jobs that install our dependencies have no credentials, and no job reads a cache.
 name: Release
 
 on:
@@ -20,6 +20,7 @@ env:
   REPOSITORY_URL: ${{ github.server_url }}/${{ github.repository }}
   IMAGE_REGISTRY: ${{ vars.IMAGE_REGISTRY }}
   NPM_REGISTRY: ${{ vars.NPM_REGISTRY }}
+  NPM: npm@12.2.3
   HELM: kubernetes-helm=4.2.0
   SYFT: syft=1.44.0
 
@@ -80,15 +81,14 @@ jobs:
   site:
     uses: ./.github/workflows/site.yml
 
-  # Uses only GitHub's own actions, and the Docker, Helm and gh of the runner.
-  publish:
+  # Nothing becomes public in this job.
+  stage:
     needs: [package, image, site]
     runs-on: ubuntu-24.04
-    timeout-minutes: 30
-    environment: release
+    timeout-minutes: 15
+    environment: npm
     permissions:
-      contents: write # for the release
-      packages: write # for the image and the chart
+      contents: read
       id-token: write # for npm's provenance and trusted publishing
     steps:
       - uses: actions/checkout@v4
@@ -103,6 +103,31 @@ jobs:
           pattern: release-*
           merge-multiple: true
           path: release
+      - run: npm install --global --ignore-scripts "$NPM"
+      - run: scripts/release stage
+        env:
+          # A secret of the environment. Only the first release needs it.
+          NODE_AUTH_TOKEN: ${{ secrets.NPM_TOKEN }}
+
+  # The environment waits for a maintainer, who first approves the package on npm.
+  # Uses only GitHub's own actions, and the Docker, Helm and gh of the runner.
+  publish:
+    needs: stage
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    environment: release
+    permissions:
+      contents: write # for the release
+      packages: write # for the image and the chart
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: actions/download-artifact@v4
+        with:
+          pattern: release-*
+          merge-multiple: true
+          path: release
       - name: Log in to the image registry
         env:
           TOKEN: ${{ github.token }}
@@ -111,9 +136,6 @@ jobs:
           docker login "$host" --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
           helm registry login "$host" --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
       - run: scripts/release publish
-        env:
-          # A secret of the environment. Only the first release needs it.
-          NODE_AUTH_TOKEN: ${{ secrets.NPM_TOKEN }}
       - run: scripts/release announce
         env:
           GH_TOKEN: ${{ github.token }}

@@ -16,6 +16,7 @@ jobs:
     timeout-minutes: 15
     env:
       REPOSITORY_URL: ${{ github.server_url }}/${{ github.repository }}
+      IMAGE_REGISTRY: ${{ vars.IMAGE_REGISTRY }}
       SITE_BASE: ${{ vars.SITE_BASE || format('/{0}/', github.event.repository.name) }}
       CHROMIUM: google-chrome
     steps:
@@ -31,3 +32,5 @@ jobs:
       - uses: actions/upload-pages-artifact@v3
         with:
           path: scripts/site/dist/html
+          # A release can wait this long for its approval. The default is one day.
+          retention-days: 30
