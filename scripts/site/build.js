@@ -4,6 +4,7 @@ import { cpSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { dirname, extname, join, posix } from 'node:path';
 import process from 'node:process';
 import { build } from 'vitepress';
+import { publishedPage } from '../published-pages.js';
 import { BASE, HTML, PAGES, ROOT, SITE } from './paths.js';
 
 const LINK = /(?<=\]\()[^):#\s]+(?=[#)])/g;
@@ -12,6 +13,9 @@ const run = (program, ...args) => execFileSync(program, args, { cwd: ROOT, encod
 const filesIn = (path) =>
   run('git', 'ls-files', '--cached', '--others', '--exclude-standard', path).trim().split('\n');
 const isImage = (path) => /\.(png|svg)$/.test(path);
+/** A site that knows where the image is published gets the wording of a release. */
+const readPage = (path) =>
+  process.env.IMAGE_REGISTRY ? publishedPage(path) : readFileSync(join(ROOT, path), 'utf8');
 
 /** Where the site shows a file or a folder of the repository. */
 function pageOf(path) {
@@ -23,7 +27,7 @@ function pageOf(path) {
 
 /** Returns a page as it is, a source file as a listing, and a folder as a list of links. */
 function markdownOf(path) {
-  if (path.endsWith('.md')) return readFileSync(join(ROOT, path), 'utf8');
+  if (path.endsWith('.md')) return readPage(path);
   const head = `---\nsearch: false\n---\n\n# ${path}\n\n`;
   const files = filesIn(path);
   if (files[0] !== path) {

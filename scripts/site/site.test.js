@@ -46,7 +46,10 @@ const skip = !executablePath && `${program} is not installed`;
 test('in a browser', { skip }, async (t) => {
   const browser = await chromium.launch({ executablePath });
   t.after(() => browser.close());
-  const tab = await browser.newPage();
+  const tab = await browser.newPage({
+    viewport: { width: 1366, height: 768 },
+    permissions: ['clipboard-read', 'clipboard-write'],
+  });
   tab.setDefaultTimeout(120_000);
   const problems = [];
   tab.on('pageerror', (error) => problems.push(`${tab.url()}: ${error.message}`));
@@ -67,6 +70,43 @@ test('in a browser', { skip }, async (t) => {
         await diagram.locator('> svg').waitFor();
       }
     }
+  });
+
+  await t.test('the copy button copies commands without prompts and output', async () => {
+    async function copy(page, hasText) {
+      await tab.goto(HOME + page, { waitUntil: 'networkidle' });
+      await tab.locator('.language-console', { hasText }).locator('.copy').click();
+      await tab.locator('.copied').waitFor();
+      return tab.evaluate(() => globalThis.navigator.clipboard.readText());
+    }
+    assert.match(
+      await copy('docs/tutorial.html', 'color green'),
+      /^((bin\/|npx )raftkv .*\n?){3}$/,
+    );
+    assert.match(
+      await copy('docs/how-to/systemd.html', 'useradd'),
+      /<<END\ndata-dir[^$]*\nEND\nraftkv /,
+    );
+    assert.match(
+      await copy('docs/how-to/kubernetes.html', 'podMonitor'),
+      /^helm .*\\\n +--set-file/,
+    );
+  });
+
+  await t.test('the tables of options fit the screen of a laptop', async () => {
+    await tab.goto(`${HOME}config/`, { waitUntil: 'networkidle' });
+    const hiddenPixels = await tab
+      .locator('table')
+      .evaluateAll((tables) => tables.map((table) => table.scrollWidth - table.clientWidth));
+    assert.equal(Math.max(...hiddenPixels), 0);
+  });
+
+  await t.test('a search for "backup" finds the guide first', async () => {
+    await tab.getByRole('button', { name: 'Search' }).click();
+    await tab.locator('#localsearch-input').fill('backup');
+    const first = await tab.locator('a.result').first().getAttribute('href');
+    await tab.keyboard.press('Escape');
+    assert.match(first, /how-to\/backup-and-restore/);
   });
 
   await t.test('the search finds a section', async () => {

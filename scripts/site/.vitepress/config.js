@@ -32,6 +32,46 @@ function renderLikeGitHub({ renderer: { rules }, utils }) {
     `<code v-pre>${utils.escapeHtml(tokens[index].content)}</code>`;
 }
 
+const notCopied = (...children) => ({
+  type: 'element',
+  tagName: 'span',
+  properties: { class: 'vp-copy-ignore' },
+  children,
+});
+
+/** Makes the copy button of a console session skip the prompts and the output. */
+const copyOnlyCommands = {
+  code({ children }) {
+    if (this.options.lang !== 'console') return;
+    let isContinued = false;
+    let endOfInput;
+    for (const [index, text] of this.source.split('\n').entries()) {
+      // Lines alternate with line breaks.
+      const position = 2 * index;
+      const line = children[position];
+      if (endOfInput !== undefined) {
+        if (text === endOfInput) endOfInput = undefined;
+      } else if (isContinued || text.startsWith('$ ')) {
+        if (!isContinued) separatePrompt(line);
+        isContinued = /(\\|\||&&)$/.test(text);
+        endOfInput = /(?<!<)<< ?'?(\w+)/.exec(text)?.[1];
+      } else {
+        children[position] = notCopied(line);
+        if (position > 0) children[position - 1] = notCopied(children[position - 1]);
+      }
+    }
+  },
+};
+
+function separatePrompt(line) {
+  const [text] = line.children[0].children;
+  text.value = text.value.slice('$ '.length);
+  line.children.unshift(notCopied({ type: 'text', value: '$ ' }));
+}
+
+/** Ranks a guide first if its file is named after the search term. This runs in the browser. */
+const boostDocument = (id, term) => (id.includes(`/how-to/${term}`) ? 5 : 1);
+
 export default {
   title: 'raftkv',
   description,
@@ -43,10 +83,11 @@ export default {
   markdown: {
     anchor: { slugify: (heading) => slug(heading) },
     attrs: { disable: true },
+    codeTransformers: [copyOnlyCommands],
     config: renderLikeGitHub,
   },
   themeConfig: {
-    search: { provider: 'local' },
+    search: { provider: 'local', options: { miniSearch: { searchOptions: { boostDocument } } } },
     outline: [2, 3],
     socialLinks: repository ? [{ icon: 'github', link: repository }] : [],
     nav: [
@@ -61,7 +102,8 @@ export default {
       section('Explanation', 'docs/explanation'),
       section('Design', 'docs/design'),
       section('Decisions', 'docs/decisions'),
-      { items: ['CHANGELOG.md', 'SECURITY.md', 'CONTRIBUTING.md'].map(item) },
+      section('Contributing', 'docs/contributing', 'CONTRIBUTING.md'),
+      { items: ['CHANGELOG.md', 'SECURITY.md'].map(item) },
     ],
   },
 };

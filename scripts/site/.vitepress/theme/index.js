@@ -1,3 +1,4 @@
+import './style.css';
 import { useData, withBase } from 'vitepress';
 import DefaultTheme from 'vitepress/theme';
 import { h, onMounted, ref, watch } from 'vue';
