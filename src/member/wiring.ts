@@ -187,12 +187,11 @@ export function wire(
     switch (request?.case) {
       case 'status': {
         if (request.value.isRepairing) repair.onAnnounced(originId);
+        if (request.value.asksAboutWork && reporter.describeWork) {
+          return { memberId, response: { case: 'work', value: await reporter.describeWork() } };
+        }
         const value = await reporter.answer(request.value.healthMaxAgeMs);
         return { memberId, response: { case: 'status', value } };
-      }
-      case 'work': {
-        const value = await reporter.describeWork?.();
-        return { memberId, response: value && { case: 'work', value } };
       }
       case 'diskSpace':
         return { memberId, response: { case: 'diskSpace', value: await diskSpace.answer() } };

@@ -170,7 +170,7 @@ export class Peer {
       originId: this.options.memberId,
       request: {
         case: 'status',
-        value: { healthMaxAgeMs: 0, isRepairing: false, isStopping: false },
+        value: { healthMaxAgeMs: 0, isRepairing: false, isStopping: false, asksAboutWork: false },
       },
     });
     return (await within(2 * KEEPALIVE_MS, reply)) !== null;

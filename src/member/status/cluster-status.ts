@@ -167,7 +167,12 @@ export class StatusReporter {
   async ask(id: bigint, healthMaxAgeMs = 0): Promise<MemberStatus | undefined> {
     const { memberId, consensus, electionTimeoutMs, peerClient } = this.context;
     if (id === memberId) return this.answer(healthMaxAgeMs);
-    const value = { healthMaxAgeMs, isRepairing: this.ownRepairs > 0, isStopping: false };
+    const value = {
+      healthMaxAgeMs,
+      isRepairing: this.ownRepairs > 0,
+      isStopping: false,
+      asksAboutWork: false,
+    };
     const request = { case: 'status', value } as const;
     const isChecking = healthMaxAgeMs > 0 && id === consensus.leaderId;
     const timeoutMs = (isChecking ? 2 : 1) * electionTimeoutMs;
@@ -177,16 +182,13 @@ export class StatusReporter {
 
   /** Asks a peer about the work of its application. Undefined if the peer does not answer. */
   async askAboutWork(id: bigint): Promise<WorkResponse | undefined> {
-    const { memberId: originId, electionTimeoutMs, peerClient, kv, clock } = this.context;
+    const { memberId: originId, electionTimeoutMs, peerClient, kv } = this.context;
     if (this.disconnectedIds.includes(id)) return undefined;
-    const request = { case: 'work', value: {} } as const;
-    const askedAt = clock.now();
+    const value = { healthMaxAgeMs: 0, isRepairing: false, isStopping: false, asksAboutWork: true };
+    const request = { case: 'status', value } as const;
     const reply = await peerClient?.callPeer(id, { originId, request }, electionTimeoutMs);
     if (reply?.response?.case === 'work') return reply.response.value;
-    // A member of an earlier release rejects the request at once, but it reports its status.
-    const isPrompt = clock.now() - askedAt < electionTimeoutMs / 2;
-    const isRunning = Boolean(reply) || (isPrompt && (await this.ask(id)) !== undefined);
-    if (!isRunning) return undefined;
+    if (!reply) return undefined;
     return { isWorking: false, isStopping: kv().member(id)?.management?.isStopping === true };
   }
 
