@@ -34,6 +34,8 @@ export interface ChannelCall {
   readonly requireLeader?: boolean | undefined;
   /** Whether the call waits for an event, such as the release of a lock. */
   readonly isBlocking?: boolean | undefined;
+  /** Whether a cancellation must stop the transfer of the response without delay. */
+  readonly resetsAtOnce?: boolean;
   /** Whether the caller repeats the call if `reconnect` ends it with `MOVED`. */
   readonly isMovable?: boolean;
   /** The token of the authenticated user. It is sent in the metadata field `token`. */

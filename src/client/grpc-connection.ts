@@ -159,12 +159,12 @@ export class GrpcConnection {
    */
   #track(
     active: grpc.Call,
-    { signal, timeoutMs, isMovable, isBlocking }: ChannelCall,
+    { signal, timeoutMs, isMovable, isBlocking, resetsAtOnce = isBlocking }: ChannelCall,
     fail: (error: ChannelError) => void,
   ): () => void {
     const setTimer = (ms: number, onDeadline: () => void) =>
       this.#deadlines.add({ deadline: this.#clock.now() + ms, onDeadline });
-    const abandon = (error: ChannelError, delayMs = isBlocking ? 0 : RESET_DELAY_MS): void => {
+    const abandon = (error: ChannelError, delayMs = resetsAtOnce ? 0 : RESET_DELAY_MS): void => {
       fail(error);
       this.#deadlines.delete(timer);
       if (delayMs === 0) this.#reset(active);

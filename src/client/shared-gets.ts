@@ -10,10 +10,14 @@ import { type Channel, type ChannelCall, ChannelError } from './channel.js';
 const MAX_SHARED_GETS = 32;
 /** A larger response saves little per byte, and would delay its small values. */
 const MAX_SHARED_BYTES = 256 * 1024;
-/** The gets are also sent alone after this time, or after half of their shortest timeout. */
+/**
+ * A shared request is cancelled after this fraction of its shortest timeout, because large values
+ * may be delaying small ones. That is all the time that a get can lose by sharing.
+ */
+const WAIT_FRACTION = 1 / 8;
 const MAX_WAIT_MS = 1_000;
-/** No signal cancels a shared request, so it has a timeout even if its gets have none. */
-const MAX_TIMEOUT_MS = 5_000;
+
+const maxWaitMs = (timeoutMs: number) => Math.min(timeoutMs * WAIT_FRACTION, MAX_WAIT_MS);
 
 const CANCELLED = new ChannelError(Status.CANCELLED, 'the call was cancelled');
 
@@ -90,39 +94,36 @@ export class SharedGets {
 
   /** Never rejects. */
   async #sendTogether(gets: readonly Get[]): Promise<void> {
-    let hasFallenBack = false;
-    const fallBack = (): void => {
-      if (hasFallenBack) return;
-      hasFallenBack = true;
-      this.#limit = Math.min(this.#limit, Math.floor(gets.length / 2));
-      this.#sendAlone(gets);
-    };
     const now = this.clock.now();
-    const leftMs = gets.map((get) => get.deadline - now);
-    const timeoutMs = Math.min(Math.max(1, ...leftMs), MAX_TIMEOUT_MS);
-    const deadline = now + Math.min(Math.min(...leftMs) / 2, MAX_WAIT_MS);
-    const timer = this.timeouts.add({ deadline, onDeadline: fallBack });
+    const timeoutMs = Math.max(1, Math.min(...gets.map(({ deadline }) => deadline)) - now);
+    const slow = new AbortController();
+    const timer = this.timeouts.add({
+      deadline: now + maxWaitMs(timeoutMs),
+      onDeadline: () => slow.abort(),
+    });
     try {
       const { path, request, response } = KVService.Txn;
-      const call = { ...gets[0]?.call, path, timeoutMs, signal: undefined };
+      const call = { ...gets[0]?.call, path, timeoutMs, signal: slow.signal, resetsAtOnce: true };
       const success = gets.map((get) => ({
         request: { case: 'requestRange', value: get.request } as const,
       }));
       const bytes = await this.channel.unary(call, request.encode({ success }));
       const { header, responses } = response.decode(bytes);
       this.#adapt(bytes.length / gets.length);
-      for (const [index, { resolve }] of gets.entries()) {
+      for (const [index, get] of gets.entries()) {
         const result = responses[index]?.response;
         // etcd fills in only the revision of an inner header.
-        if (result?.case === 'responseRange') resolve({ ...result.value, header });
-        else fallBack();
+        if (result?.case === 'responseRange') get.resolve({ ...result.value, header });
+        else this.#sendAlone([get]);
       }
     } catch (thrown) {
-      // Each get must back off by itself, instead of multiplying the member's load.
-      const isOverload =
-        thrown instanceof ChannelError && thrown.message === EtcdError.tooManyRequests;
-      if (isOverload && !hasFallenBack) for (const { reject } of gets) reject(thrown);
-      else fallBack();
+      if (thrown instanceof ChannelError && thrown.message === EtcdError.tooManyRequests) {
+        // Each get must back off by itself, instead of multiplying the member's load.
+        for (const { reject } of gets) reject(thrown);
+      } else {
+        this.#limit = Math.min(this.#limit, Math.floor(gets.length / 2));
+        this.#sendAlone(gets);
+      }
     } finally {
       this.timeouts.delete(timer);
     }
@@ -136,9 +137,10 @@ export class SharedGets {
   }
 
   async #range(call: ChannelCall, request: Input<RangeRequest>): Promise<RangeResponse> {
+    const lateAt = this.clock.now() + maxWaitMs(call.timeoutMs);
     const bytes = await this.channel.unary(call, KVService.Range.request.encode(request));
-    // Without this, sharing would never resume.
-    if (this.#limit === 1) this.#adapt(bytes.length);
+    // Resume sharing when single gets are small and fast again.
+    if (this.#limit === 1 && this.clock.now() < lateAt) this.#adapt(bytes.length);
     return KVService.Range.response.decode(bytes);
   }
 

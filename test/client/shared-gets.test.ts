@@ -58,11 +58,13 @@ test('each get keeps its timeout and its signal', async () => {
   assert.equal(codes()[1], 'CLIENT_TIMEOUT');
 });
 
-test('the gets of a slow request are sent alone', async () => {
+test('a slow request is cancelled, and its gets are sent alone', async (t) => {
   const { clock, channel, getAll } = await filled();
   channel.fate = (method) => (method === 'Txn' ? 'stuck' : 'done');
+  const unary = t.mock.method(channel, 'unary');
   const all = watched(getAll());
-  await clock.run(1_001);
+  await clock.run(626);
+  assert.equal(unary.mock.calls[1]?.arguments[0].signal?.aborted, true);
   assert.equal(all.value?.length, 100);
 });
 

@@ -222,7 +222,7 @@ export class JobRunner extends Participant {
       const err = timedOut(
         `tick ${formatTime(policy.ticks.next(cursor))} is overdue, because tick ` +
           `${formatTime(oldest.tick)} has been running since ${startedAt.toISOString()}: ` +
-          'if the work can hang, set maxRunMs',
+          'if the work hangs, kill this process, and set maxRunMs',
       );
       const { tick, attempt } = fields;
       context.logger.warn({ job: name, tick, attempt, err }, 'a running tick delays the next one');
@@ -434,6 +434,8 @@ export class JobRunner extends Participant {
 }
 
 function gaveUp(what: string, why: string): CoordinationError {
-  const message = `gave up ${what} (${why}): call retry(tick) to run a tick again`;
+  const message =
+    `gave up ${what} (${why}): ` +
+    'to run a tick again, call retry(tick) or use `raftkv job retry`';
   return new CoordinationError('COORDINATION_GAVE_UP', message);
 }
