@@ -32,8 +32,8 @@ export default tseslint.config(
       'scripts/site/.vitepress/.temp/**',
       'node_modules/**',
       '.raftkv-dev/**',
-      'test/package/consumer/**',
-      'test/clients/node-tools/**',
+      'test/system/package/consumer/**',
+      'test/interop/clients/node-tools/**',
       'src/*/generated/**',
     ],
   },
@@ -80,7 +80,7 @@ export default tseslint.config(
     },
   },
   {
-    files: ['test/**'],
+    files: ['test/**', 'bench/**', 'scripts/screenshots/**'],
     rules: {
       // Titles and expected texts stay in one piece, so that a search finds them.
       '@stylistic/max-len': [

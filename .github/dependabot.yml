@@ -1,5 +1,5 @@
 # The cooldown gives others time to find a broken or malicious release. It does not delay security
-# updates. The clients in test/clients are updated by hand, with docs/reference/compatibility.md,
+# updates. The clients in test/interop/clients are updated by hand, with docs/reference/compatibility.md,
 # and the Go modules of test/checkers together with the release of etcd that the tests use.
 version: 2
 updates:

@@ -15,8 +15,8 @@ import { availableParallelism } from 'node:os';
 import { dirname, join, relative, sep } from 'node:path';
 import process from 'node:process';
 import { fileURLToPath, pathToFileURL } from 'node:url';
-import { compiled } from './compiled.js';
-import { findEtcd } from './etcd.js';
+import { compiled } from '../scripts/compiled.js';
+import { findEtcd } from '../scripts/etcd.js';
 
 const root = dirname(fileURLToPath(import.meta.url));
 const project = dirname(root);
@@ -24,57 +24,21 @@ const project = dirname(root);
 const PROCESS_TIMEOUT_MS = 480_000;
 /** For the tests outside `.ci/run`. Some need minutes of CPU time, and share it with others. */
 const LONG_TIMEOUT_MS = 3_600_000;
-/**
- * Slow tests that repeat with more seeds, or with real processes, what other tests check. Folders
- * and files, the longest first.
- */
-const NIGHTLY = [
-  'cluster/rollback.slow.test.ts',
-  'cluster/failing-start.slow.test.ts',
-  'power-failure',
-  'cluster/self-managed.slow.test.ts',
-  'simulation/seeds.slow.test.ts',
-  'cluster/automation.slow.test.ts',
-  'cluster/membership.slow.test.ts',
-  'cluster/faults.slow.test.ts',
-  'coordination/troubles',
-  'storm',
-  'week',
-  'cluster/slow-links.slow.test.ts',
-  'cluster/timeline.slow.test.ts',
-  'cluster/second-cluster.slow.test.ts',
-  'simulation/self-managed/mutations.slow.test.ts',
-  'simulation/self-managed/mistakes.slow.test.ts',
-  'simulation/self-managed/seeds.slow.test.ts',
-  'simulation/model-mutations.slow.test.ts',
-  'names',
-  'cluster/ageing.slow.test.ts',
-  'backup/guide.slow.test.ts',
-  'cluster/majority.slow.test.ts',
-  'cluster/damaged-log.slow.test.ts',
-  'cluster/copied-directory.slow.test.ts',
-  'cluster/advice.slow.test.ts',
-  'cluster/waiting-replicas.slow.test.ts',
-  'bench',
-  'embed/descriptors.slow.test.ts',
-  'api/memory-of-calls.slow.test.ts',
-  'coordination/once.slow.test.ts',
-  'cluster/replace.slow.test.ts',
-  'cluster/catch-up.slow.test.ts',
-];
-/** These files start first, so that no long process runs alone at the end. */
+/** Tests with these words in their paths start first, so that no long one runs alone at the end. */
 const LONGEST = [
-  ...NIGHTLY,
+  'rollback',
+  'failing-start',
+  'power-failure',
   'compare',
-  'console/console.slow.test.ts',
+  'console.slow',
   'simulation',
-  'cluster/backup.slow.test.ts',
+  'backup.slow',
   'package',
-  'member',
+  'unit/member',
 ];
 const KINDS = ['--quick', '--slow', '--nightly', '--clients', '--repetition'];
 
-const isSlow = (file) => file.endsWith('.slow.test.ts');
+const isSlow = (file) => /\.(slow|nightly)\.test\.ts$/.test(file);
 /** The path of a test below this folder, with slashes on all systems. */
 const placeOf = (file) => relative(root, file).replaceAll(sep, '/');
 const isWithin = (place, folderOrFile) => `${place}/`.startsWith(`${folderOrFile}/`);
@@ -83,9 +47,9 @@ const isWithin = (place, folderOrFile) => `${place}/`.startsWith(`${folderOrFile
 function kindOf(file) {
   const place = placeOf(file);
   if (!isSlow(file)) return '--quick';
-  if (isWithin(place, 'clients')) return '--clients';
-  if (isWithin(place, 'repetition')) return '--repetition';
-  return NIGHTLY.some((nightly) => isWithin(place, nightly)) ? '--nightly' : '--slow';
+  if (isWithin(place, 'interop/clients')) return '--clients';
+  if (isWithin(place, 'system/repetition')) return '--repetition';
+  return file.endsWith('.nightly.test.ts') ? '--nightly' : '--slow';
 }
 
 function testsBelow(folder) {
@@ -112,7 +76,7 @@ function testsWith(word) {
 
 /** Writes a program for a test process. Node.js starts them in the order of their names. */
 function writeProgram(place, code) {
-  const rank = LONGEST.findIndex((long) => isWithin(place, long));
+  const rank = LONGEST.findIndex((long) => place.includes(long));
   const order = String(rank < 0 ? LONGEST.length : rank).padStart(2, '0');
   const program = join(folder, `${order}-${place.replaceAll('/', '-')}.js`);
   writeFileSync(program, code);
@@ -140,7 +104,7 @@ const words = argv.filter((argument) => !argument.startsWith('--'));
 const places = words.map((word) => word.replaceAll(sep, '/').replace(/^test\//, ''));
 const kinds = argv.filter((option) => KINDS.includes(option));
 const options = argv.filter((option) => option.startsWith('--') && !KINDS.includes(option));
-const files = (places.length > 0 ? places : ['.'])
+const files = (places.length > 0 ? places : ['.', '../bench'])
   .flatMap(testsOf)
   .filter((file) => kinds.length === 0 || kinds.includes(kindOf(file)));
 if (files.length === 0) {
@@ -150,7 +114,7 @@ if (files.length === 0) {
 const folder = await compiled(project);
 const groups = new Map();
 for (const file of files.filter((one) => !isSlow(one))) {
-  const [group] = dirname(placeOf(file)).split('/');
+  const [group] = /^(unit\/)?[^/]+/.exec(placeOf(file));
   groups.set(group, [...(groups.get(group) ?? []), file]);
 }
 const scripts = [
@@ -159,7 +123,7 @@ const scripts = [
 ];
 if (files.some(isSlow) && !findEtcd()) {
   console.log(
-    'etcd 3.7 is not installed, so tests that need it are skipped. `node test/etcd.js` builds it.',
+    'etcd 3.7 is not installed, so tests that need it are skipped. `node scripts/etcd.js` builds it.',
   );
 }
 // Tests wait for the disk. Slow ones spend about half of their time on elections and timeouts.

@@ -39,7 +39,7 @@ jobs:
         run: |
           sudo apt-get update
           sudo apt-get install -y --no-install-recommends age faketime strace nginx-light spin
-          node test/etcd.js
+          node scripts/etcd.js
       - if: github.event_name != 'schedule'
         run: .ci/run
       - if: github.event_name == 'schedule'

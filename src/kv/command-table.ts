@@ -18,8 +18,8 @@ interface CommandDescription {
   /** The name of the command in etcd's metrics. */
   readonly metricName: string;
   /**
-   * The messages that the command carries. test/kv/command-fields.txt lists the command version
-   * that introduced each of their fields.
+   * The messages that the command carries. test/unit/kv/command-fields.txt lists the command
+   * version that introduced each of their fields.
    */
   readonly requests: readonly MessageType<unknown>[];
   /**

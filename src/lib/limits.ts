@@ -1,6 +1,6 @@
 /*
  * This file defines limits that depend on each other but are used in different source folders. A
- * limit that concerns only one folder is defined where it is used. test/config/limits.test.ts
+ * limit that concerns only one folder is defined where it is used. test/unit/config/limits.test.ts
  * compares the limits in this file with the deployments in config/.
  */
 

@@ -1,8 +1,8 @@
 /*
  * This file collects code that relies on undocumented internals of Node.js and of packages. Each
- * use of an internal has a test in test/lib/private-fields.test.ts, which runs with every supported
- * version of Node.js. package.json pins exact versions of the packages. The following uses cannot
- * be moved into this file:
+ * use of an internal has a test in test/unit/lib/private-fields.test.ts, which runs with every
+ * supported version of Node.js. package.json pins exact versions of the packages. The following
+ * uses cannot be moved into this file:
  *
  * - tls/channel-credentials.ts implements `_createSecureConnector` and other internal methods of
  *   grpc-js credentials.

@@ -60,8 +60,8 @@ export class RaftNode {
   }
 
   /**
-   * Exposes the internal state to the consensus tests (test/raft) and to the simulator's invariants
-   * and mutations (test/simulation). No other code may call this method.
+   * Exposes the internal state to the consensus tests (test/unit/raft) and to the simulator's
+   * invariants and mutations (test/simulation). No other code may call this method.
    */
   static inspect(node: RaftNode): Raft {
     return node.#raft;

@@ -24,7 +24,7 @@ const MIN_CHANGE = 1 / 8;
 
 /**
  * The private fields that lead to the session of a connected channel. grpc-js has an option only
- * for a fixed window. If an upgrade renames a field, test/client/distance.slow.test.ts fails.
+ * for a fixed window. If an upgrade renames a field, test/unit/client/distance.slow.test.ts fails.
  */
 interface ChannelInternals {
   readonly internalChannel?: {

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import yargs from 'yargs';
-import { Running } from '../cli/processes.js';
-import { missing, workFolder } from '../clients/programs.js';
+import { missing, workFolder } from '../support/programs.js';
+import { Running } from '../unit/cli/processes.js';
 import { MISTAKES, plant } from './mistakes.js';
 import { checkMutants, RELATED_TESTS } from './mutants.js';
 import { checkRecipes } from './recipes.js';

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { PROJECT } from '../clients/programs.js';
+import { PROJECT } from '../support/programs.js';
 
 const SERVER = 'dist/program/server.cjs';
 const LIBRARY = 'dist/commonjs/library.js';

@@ -5,17 +5,17 @@ import { once } from 'node:events';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { createInterface } from 'node:readline';
-import { PROJECT } from '../clients/programs.js';
+import { PROJECT } from '../support/programs.js';
 import { buildIn, COMPILED, filesIn, installStryker, type Mutant, mutantsOf } from './stryker.js';
 
 const SOURCES = ['src/client', 'src/coordination'];
-export const RELATED_TESTS = ['test/client', 'test/coordination', 'test/testing'];
+export const RELATED_TESTS = ['test/unit/client', 'test/unit/coordination', 'test/unit/testing'];
 /** These mostly repeat other tests, and take as long as all of them. They run only if named. */
 const LONG_TESTS = [
-  'test/client/repetition.slow.test.ts',
-  'test/coordination/once.slow.test.ts',
-  'test/coordination/remote.slow.test.ts',
-  'test/coordination/troubles/',
+  'test/unit/client/repetition.slow.test.ts',
+  'test/unit/coordination/once.nightly.test.ts',
+  'test/unit/coordination/remote.slow.test.ts',
+  'test/unit/coordination/troubles/',
 ];
 const FIRST_TIMEOUT_MS = 1_800_000;
 /** How often a test file is tried if its results disagree. */

@@ -3,9 +3,9 @@ import { randomInt } from 'node:crypto';
 import { mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { type Running, startLogged } from '../cli/processes.js';
-import { eventually, run } from '../clients/programs.js';
-import { freePort } from '../cluster/ports.js';
+import { eventually, run } from '../support/programs.js';
+import { freePort } from '../system/cluster/ports.js';
+import { type Running, startLogged } from '../unit/cli/processes.js';
 import type { Operation, Settings } from './recipes-child.js';
 import { buildGo, type Faults, pick, shuffled, Testbed } from './testbed.js';
 

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { mkdtempSync } from 'node:fs';
 import { join } from 'node:path';
-import { Running } from '../cli/processes.js';
-import { eventually } from '../clients/programs.js';
-import { callOnce } from '../cluster/harness.js';
-import { methods } from '../wire/etcd-messages.js';
+import { eventually } from '../support/programs.js';
+import { methods } from '../support/wire/etcd-messages.js';
+import { callOnce } from '../system/cluster/harness.js';
+import { Running } from '../unit/cli/processes.js';
 import { buildGo, metricsOf, shuffled, Testbed, type TestbedOptions } from './testbed.js';
 
 /** The workloads of go/robustness/main.go. */

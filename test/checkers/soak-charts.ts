@@ -1,5 +1,5 @@
-import { median } from '../bench/load.js';
-import { formatNumber } from '../bench/report.js';
+import { median } from '../../bench/load.js';
+import { formatNumber } from '../../bench/report.js';
 
 /** A rise counts if it exceeds both `fraction` of the earlier value and `least`. */
 const QUANTITIES = {

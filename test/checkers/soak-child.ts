@@ -2,7 +2,7 @@
 // whenever a job has run or it has held a lock.
 import { setTimeout as sleep } from 'node:timers/promises';
 import { connect, type ConnectOptions } from '../../src/client.js';
-import { isOutage } from '../cluster/workloads.js';
+import { isOutage } from '../system/cluster/workloads.js';
 
 const JOBS = 5;
 const TICK_MS = 2_000;

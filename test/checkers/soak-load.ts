@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { randomBytes, randomInt, randomUUID } from 'node:crypto';
+import { sum } from '../../bench/contestants.js';
 import type { ClientError, Coordinator } from '../../src/client.js';
-import { sum } from '../bench/contestants.js';
-import { eventually } from '../clients/programs.js';
-import { isOutage } from '../cluster/workloads.js';
+import { eventually } from '../support/programs.js';
+import { isOutage } from '../system/cluster/workloads.js';
 import { pick } from './testbed.js';
 
 const PREFIX = 'objects/';

@@ -6,7 +6,7 @@ import { dirname, join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { isDeepStrictEqual } from 'node:util';
 import { transform } from 'esbuild';
-import { PROJECT, readProjectFile, run } from '../clients/programs.js';
+import { PROJECT, readProjectFile, run } from '../support/programs.js';
 
 /** The copy of src and test that tool.js has compiled for this process alone. */
 export const COMPILED = join(dirname(process.argv[1]!), '../..');

@@ -3,16 +3,16 @@ import { randomInt } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { PROJECT, run } from '../clients/programs.js';
+import { PROJECT, run } from '../support/programs.js';
+import { until } from '../support/until.js';
 import {
   type Bootstrap,
   Cluster,
   electionTimeoutMs,
   type MemberProcess,
   type Place,
-} from '../cluster/harness.js';
-import { freePort } from '../cluster/ports.js';
-import { until } from '../until.js';
+} from '../system/cluster/harness.js';
+import { freePort } from '../system/cluster/ports.js';
 import { Network } from './network.js';
 
 /** Long enough for an election, and for some writes after it. */

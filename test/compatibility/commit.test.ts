@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { VERSION } from '../../src/lib/version.js';
-import { temporaryDirectory } from '../storage/fixtures.js';
+import { temporaryDirectory } from '../unit/storage/fixtures.js';
 
 const { commitOf } = (await import(new URL('../../proto/commit.js', import.meta.url).href)) as {
   commitOf: (root: string) => string;

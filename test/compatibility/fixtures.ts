@@ -5,7 +5,7 @@ import { RemoteClient } from '../../src/client/remote-client.js';
 import { silentLogger } from '../../src/lib/logger.js';
 import type { Member } from '../../src/member/member.js';
 import { type Server, startServer } from '../../src/server/server.js';
-import { loadConfig } from '../config/load.js';
+import { loadConfig } from '../unit/config/load.js';
 import type { describeData } from './content.js';
 
 export const RELEASES = fileURLToPath(new URL('releases', import.meta.url));

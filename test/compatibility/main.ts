@@ -1,5 +1,5 @@
-// `node test/tool.js compatibility` runs a cluster of this build, and writes the fixtures of its
-// version.
+// `node scripts/tool.js test/compatibility` runs a cluster of this build, and writes the fixtures
+// of its version.
 import assert from 'node:assert/strict';
 import { cpSync, rmSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
@@ -27,9 +27,9 @@ import {
 } from '../../src/rpc/generated/raftkv.status.js';
 import type { Server } from '../../src/server/server.js';
 import { LOCK_NAME } from '../../src/storage/leveldb/directory-lock.js';
-import { shell, workFolder } from '../clients/programs.js';
-import { write } from '../member/support.js';
-import { until } from '../until.js';
+import { shell, workFolder } from '../support/programs.js';
+import { until } from '../support/until.js';
+import { write } from '../unit/member/support.js';
 import { describeData, fill } from './content.js';
 import { clientOf, describeCluster, type Expected, filesOf, ROOT, serve } from './fixtures.js';
 import { recordedMessages, sendPeerRequests, startRecording } from './recorder.js';

@@ -15,9 +15,9 @@ import { LOCK_NAME } from '../../src/storage/leveldb/directory-lock.js';
 import { LevelDisk } from '../../src/storage/leveldb/level-disk.js';
 import { MEMBER_FILE } from '../../src/storage/member-store.js';
 import { decodeMessage, encodeArgs, receivedArgs } from '../../src/transport/messages.js';
-import { LONG_ELECTION_TIMEOUT, memberHome, peers } from '../member/support.js';
-import { temporaryDirectory } from '../storage/fixtures.js';
-import { until } from '../until.js';
+import { until } from '../support/until.js';
+import { LONG_ELECTION_TIMEOUT, memberHome, peers } from '../unit/member/support.js';
+import { temporaryDirectory } from '../unit/storage/fixtures.js';
 import { describeData } from './content.js';
 import {
   clientOf,
@@ -122,7 +122,7 @@ async function followerAfter(t: TestContext, messages: readonly Recorded[], clus
   return member;
 }
 
-test('the current version has fixtures: `node test/tool.js compatibility` writes them', () => {
+test('the current version has fixtures: `node scripts/tool.js test/compatibility` writes them', () => {
   assert.ok(readdirSync(RELEASES).includes(VERSION));
 });
 

@@ -8,6 +8,8 @@ import { INDEXED, literalField } from '../../src/http2/hpack.js';
 import type { StreamHandler, UnaryHandler } from '../../src/rpc/handlers.js';
 import { Status } from '../../src/rpc/status.js';
 import type { SeededRandom } from '../../src/testing/simulation/random.js';
+import { until } from '../support/until.js';
+import { framed, GrpcConnection } from '../support/wire/grpc-connection.js';
 import {
   ACK,
   CONTINUATION,
@@ -32,12 +34,10 @@ import {
   SETTINGS,
   uint32,
   WINDOW_UPDATE,
-} from '../http2/raw-client.js';
-import { grpcServer } from '../http2/served.js';
-import { type LogLine, recordingLogger } from '../lib/recording-logger.js';
-import { randomBytes } from '../rpc/random-message.js';
-import { until } from '../until.js';
-import { framed, GrpcConnection } from '../wire/grpc-connection.js';
+} from '../unit/http2/raw-client.js';
+import { grpcServer } from '../unit/http2/served.js';
+import { type LogLine, recordingLogger } from '../unit/lib/recording-logger.js';
+import { randomBytes } from '../unit/rpc/random-message.js';
 
 /** The contexts of calls that are neither answered nor cancelled. */
 const open = new Set<object>();

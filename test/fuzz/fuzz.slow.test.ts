@@ -5,7 +5,7 @@ import { PeersTarget } from './peers.js';
 import { startRequestsTarget } from './requests.js';
 import { runSeeds } from './targets.js';
 
-/* A short run. `node test/tool.js fuzz` takes longer. */
+/* A short run. `node scripts/tool.js test/fuzz` takes longer. */
 
 test('the gRPC server survives random frames, serves other clients, and releases everything', async () => {
   const target = new FramesTarget();

@@ -13,7 +13,7 @@ const TARGETS = {
 
 const { target, seed, seeds } = yargs(process.argv.slice(2))
   .usage(
-    `node test/tool.js fuzz [options]
+    `node scripts/tool.js test/fuzz [options]
 
 Sends random valid and invalid input to a server, and checks it after each seed. The targets are:
 

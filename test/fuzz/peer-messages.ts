@@ -21,8 +21,8 @@ import type { Field, MessageType } from '../../src/rpc/message.js';
 import { seal } from '../../src/storage/checksums.js';
 import type { SeededRandom } from '../../src/testing/simulation/random.js';
 import type { RpcName, Rpcs } from '../../src/transport/messages.js';
-import { HOSTILE } from '../member/peer-port.js';
-import { randomBytes, randomMessage } from '../rpc/random-message.js';
+import { HOSTILE } from '../unit/member/peer-port.js';
+import { randomBytes, randomMessage } from '../unit/rpc/random-message.js';
 
 /*
  * Messages that are almost right. Purely random ones hardly ever pass the first check: they have

@@ -2,11 +2,11 @@ import assert from 'node:assert/strict';
 import { PeerMessage, RaftService } from '../../src/rpc/generated/raftkv.raft.js';
 import { Status } from '../../src/rpc/status.js';
 import type { SeededRandom } from '../../src/testing/simulation/random.js';
-import { PREFACE, RawClient } from '../http2/raw-client.js';
-import { HONEST, HOSTILE, RawPeer, startBehindPeerPort } from '../member/peer-port.js';
-import { put } from '../member/support.js';
-import { damagedMessage } from '../rpc/random-message.js';
-import { until } from '../until.js';
+import { until } from '../support/until.js';
+import { PREFACE, RawClient } from '../unit/http2/raw-client.js';
+import { HONEST, HOSTILE, RawPeer, startBehindPeerPort } from '../unit/member/peer-port.js';
+import { put } from '../unit/member/support.js';
+import { damagedMessage } from '../unit/rpc/random-message.js';
 import { mutate, randomFrames } from './frames.js';
 import { likelyRequest, likelyResponse } from './peer-messages.js';
 

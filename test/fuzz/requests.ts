@@ -5,13 +5,13 @@ import { join } from 'node:path';
 import { startNode } from '../../src/embed/embedded-node.js';
 import { METHODS } from '../../src/rpc/generated/methods.js';
 import type { SeededRandom } from '../../src/testing/simulation/random.js';
-import { call } from '../cluster/harness.js';
-import { largeWindow, message, openCall, opening, RawClient } from '../http2/raw-client.js';
-import { type LogLine, recordingLogger } from '../lib/recording-logger.js';
-import { damagedMessage } from '../rpc/random-message.js';
-import { until } from '../until.js';
-import { methods } from '../wire/etcd-messages.js';
-import { GrpcConnection, type Metadata } from '../wire/grpc-connection.js';
+import { until } from '../support/until.js';
+import { methods } from '../support/wire/etcd-messages.js';
+import { GrpcConnection, type Metadata } from '../support/wire/grpc-connection.js';
+import { call } from '../system/cluster/harness.js';
+import { largeWindow, message, openCall, opening, RawClient } from '../unit/http2/raw-client.js';
+import { type LogLine, recordingLogger } from '../unit/lib/recording-logger.js';
+import { damagedMessage } from '../unit/rpc/random-message.js';
 import { dataFrames, mutate } from './frames.js';
 
 /** An active alarm would reject the requests of the honest client. */

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { SeededRandom } from '../../src/testing/simulation/random.js';
-import { heapBytes } from '../api/heap.js';
+import { heapBytes } from '../unit/api/heap.js';
 
 /** A server that runs through all seeds, and a hostile client. */
 export interface Target {
@@ -25,7 +25,7 @@ export async function runSeeds(name: string, target: Target, first: number, coun
   let warmBytes = Infinity;
   const printCommand = () =>
     console.error(
-      `seed ${first + done} failed: node test/tool.js fuzz --target ${name} --seed ${first} --seeds ${done + 1}`,
+      `seed ${first + done} failed: node scripts/tool.js test/fuzz --target ${name} --seed ${first} --seeds ${done + 1}`,
     );
   process.on('exit', printCommand);
   const timer = setTimeout(() => assert.fail('the server has not answered'), SEED_TIMEOUT_MS);

@@ -15,7 +15,7 @@ import { Links } from '../../src/testing/simulation/links.js';
 import { Network } from '../../src/testing/simulation/network.js';
 import { Machine } from '../../src/testing/simulation/scheduler.js';
 import { type CrashMode, Volume } from '../../src/testing/simulation/volume.js';
-import { contentHash } from '../kv/content-hash.js';
+import { contentHash } from '../unit/kv/content-hash.js';
 import { DurableLog } from './durable-log.js';
 import { beforeApply, findLeader, ifServing, raftOf } from './inspect.js';
 import { Invariants } from './invariants.js';

@@ -42,8 +42,8 @@ type Change = { readonly index: LogIndex; readonly configuration: Configuration 
 
 /**
  * Checks the properties of Figure 3 of the Raft paper, and that a member sends nothing that a power
- * cut could take back. The simulator and the tests of consensus alone (test/raft) call it after
- * each event, and with each message.
+ * cut could take back. The simulator and the tests of consensus alone (test/unit/raft) call it
+ * after each event, and with each message.
  */
 export class Invariants {
   /** Highest commit index of any member so far. */

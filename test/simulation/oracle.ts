@@ -10,9 +10,9 @@ import type { LogEntry } from '../../src/raft/messages.js';
 import * as api from '../../src/rpc/generated/etcdserverpb.js';
 import { Alarm, LeaseExpire } from '../../src/rpc/generated/raftkv.commands.js';
 import type { Scheduler } from '../../src/testing/simulation/scheduler.js';
-import { type Message, type ModelResult, ReferenceModel } from '../kv/reference-model.js';
-import { rangeOf, txnOf } from '../kv/support.js';
-import { root } from '../wire/etcd-messages.js';
+import { root } from '../support/wire/etcd-messages.js';
+import { type Message, type ModelResult, ReferenceModel } from '../unit/kv/reference-model.js';
+import { rangeOf, txnOf } from '../unit/kv/support.js';
 import { assertInvariant, InvariantViolation } from './violation.js';
 
 const RESPONSES = {

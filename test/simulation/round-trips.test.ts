@@ -17,9 +17,9 @@ import {
   RestoreRequest,
   RestoreRequest_Step as Step,
 } from '../../src/rpc/generated/raftkv.status.js';
-import { TestCall } from '../api/auth/support.js';
-import { FakeStream } from '../api/services/watch-support.js';
-import { Deployment, PERSISTENT } from '../member/self-managed-cluster.js';
+import { TestCall } from '../unit/api/auth/support.js';
+import { FakeStream } from '../unit/api/services/watch-support.js';
+import { Deployment, PERSISTENT } from '../unit/member/self-managed-cluster.js';
 import type { Host } from './cluster.js';
 import { raftOf } from './inspect.js';
 import type { Simulation } from './simulation.js';

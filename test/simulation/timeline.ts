@@ -2,7 +2,7 @@ import { asError } from '../../src/lib/errors.js';
 import type { Member } from '../../src/member/member.js';
 import { SeededRandom } from '../../src/testing/simulation/random.js';
 import { Scheduler } from '../../src/testing/simulation/scheduler.js';
-import { loggerTo } from '../lib/recording-logger.js';
+import { loggerTo } from '../unit/lib/recording-logger.js';
 import { assertInvariant } from './violation.js';
 
 export interface RunOptions {

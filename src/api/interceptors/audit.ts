@@ -1,9 +1,9 @@
-import { isMultiGet } from '../../kv/txn.js';
-import { KVService } from '../../rpc/generated/etcdserverpb.js';
 import { PermissionType, ROOT } from '../../kv/auth/auth-store.js';
 import { TRUSTED } from '../../kv/auth/permissions.js';
+import { isMultiGet } from '../../kv/txn.js';
 import type { Clock } from '../../lib/clock.js';
 import type { AuthApi } from '../../member/api.js';
+import { KVService } from '../../rpc/generated/etcdserverpb.js';
 import type { CallContext, CallStatus } from '../../rpc/handlers.js';
 import type { Method } from '../../rpc/service.js';
 import { EtcdError, Status, STATUS_NAMES } from '../../rpc/status.js';

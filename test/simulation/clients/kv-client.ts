@@ -1,7 +1,7 @@
 import type { Member } from '../../../src/member/member.js';
 import * as api from '../../../src/rpc/generated/etcdserverpb.js';
 import type { SeededRandom } from '../../../src/testing/simulation/random.js';
-import * as op from '../../kv/support.js';
+import * as op from '../../unit/kv/support.js';
 import type { Simulation } from '../simulation.js';
 
 const KEYS = ['k0', 'k1', 'k2', 'k3', 'k4', 'k5'];

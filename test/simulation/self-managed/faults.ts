@@ -1,7 +1,7 @@
 import { CommandKind } from '../../../src/kv/commands.js';
 import { SetVoterCount } from '../../../src/rpc/generated/raftkv.commands.js';
 import type { SeededRandom } from '../../../src/testing/simulation/random.js';
-import { write } from '../../member/support.js';
+import { write } from '../../unit/member/support.js';
 import { Strike } from '../strike.js';
 import { request } from './clients.js';
 import type { Condition } from './conditions.js';

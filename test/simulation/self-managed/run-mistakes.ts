@@ -3,7 +3,7 @@ import { isSupersededError } from '../../../src/lifecycle/decision.js';
 import type { Member } from '../../../src/member/member.js';
 import type { SeededRandom } from '../../../src/testing/simulation/random.js';
 import type { VolumeImage } from '../../../src/testing/simulation/volume.js';
-import { backupOfMember, restoreInto } from '../../member/support.js';
+import { backupOfMember, restoreInto } from '../../unit/member/support.js';
 import { override } from '../inspect.js';
 import { assertInvariant } from '../violation.js';
 import { request } from './clients.js';

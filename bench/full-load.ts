@@ -1,0 +1,240 @@
+import assert from 'node:assert/strict';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { methods, recipes } from '../test/support/wire/etcd-messages.js';
+import type { Decoded } from '../test/support/wire/protobuf.js';
+import { call, callOnce, type Cluster } from '../test/system/cluster/harness.js';
+import {
+  connectTo,
+  type Contestant,
+  cpuMs,
+  inTurns,
+  MEMBERS,
+  residentMebibytes,
+  type Runner,
+  sum,
+  withClusters,
+} from './contestants.js';
+import { BENCH_PUT, type Load, median, percentile, repeat, send, WORKLOADS } from './load.js';
+
+export interface Timing {
+  /** The length of a turn, and of the warm-up before the first one. */
+  readonly turnMs: number;
+  readonly turns: number;
+  /** Time for new clusters to come to rest, and then to measure them idle. */
+  readonly settleMs: number;
+  readonly leaderKills: number;
+}
+
+const CONTENDERS = 64;
+const RETRY_MS = 20;
+const RESTART_RATE = 5000;
+const RESTART_CONCURRENCY = 500;
+const DOWN_MS = 6000;
+/** V8 begins to return memory that it no longer needs after about half a minute. */
+const REST_MS = 60_000;
+
+type WorkloadName = keyof typeof WORKLOADS;
+/** The number of connections, and of the requests in flight on each. */
+const SHAPES = { c10m100: [10, 100], c10m10: [10, 10], c1m1: [1, 1] } as const;
+type Shape = keyof typeof SHAPES;
+
+/**
+ * Runs each measurement once. The clusters of all contestants run at the same time and take turns.
+ *
+ * @param only beginnings of the names of the measurements to run. Empty: all
+ */
+export async function measureFullLoad(
+  contestants: readonly Contestant[],
+  timing: Timing,
+  only: readonly string[],
+): Promise<void> {
+  const isWanted = (name: string) => only.length === 0 || only.some((one) => name.startsWith(one));
+  const withKey = (measure: (runners: readonly Runner[]) => Promise<unknown>) =>
+    withClusters(contestants, async (runners) => {
+      for (const { cluster } of runners) await ask(cluster, methods.put, BENCH_PUT);
+      await measure(runners);
+    });
+
+  await withKey(async (runners) => {
+    await measureIdle(runners, timing);
+    // Reads come first, because etcd is fastest before the store has grown. Single requests come
+    // after concurrent ones, when V8 has compiled the program.
+    for (const name of Object.keys(WORKLOADS) as WorkloadName[]) {
+      for (const shape of Object.keys(SHAPES) as Shape[]) {
+        const row = `${name} ${shape}`;
+        if (!isWanted(row) || (name === 'put, random keys' && shape !== 'c10m100')) continue;
+        await measureLoad(runners, row, timing, (cluster, ms) => run(cluster, name, shape, { ms }));
+      }
+    }
+    if (isWanted('locks')) {
+      await measureLoad(runners, `locks, hand-overs among ${CONTENDERS}`, timing, contend);
+    }
+    if (!isWanted('failover')) return;
+    for (const [contestant, times] of await inTurns(runners, timing.leaderKills, killLeader)) {
+      contestant.report('leader killed to first acknowledged write, ms', median(times));
+    }
+  });
+  // These show the speed before V8 has compiled the program, as after a restart or a failover.
+  for (const name of ['put', 'range'] as const) {
+    const row = `${name}, fresh cluster`;
+    const sendFirst = (cluster: Cluster) => run(cluster, name, 'c1m1', { calls: 1000 });
+    if (!isWanted(row)) continue;
+    await withKey((runners) => measureLoad(runners, row, { turns: 1, turnMs: 0 }, sendFirst));
+  }
+  for (const perSecond of [RESTART_RATE, Infinity]) {
+    const load = perSecond === Infinity ? 'full load' : `${perSecond} requests/s`;
+    const row = `restart of a follower at ${load}`;
+    if (!isWanted(row)) continue;
+    await withKey(async (runners) => {
+      for (const { contestant, cluster } of runners) {
+        const { ms, missedPuts } = await restartFollower(cluster, perSecond);
+        contestant.report(`${row}, ms`, ms);
+        contestant.report(`${row}, missed puts`, missedPuts);
+      }
+    });
+  }
+  if (isWanted('memory')) await withKey(measureMemory);
+}
+
+async function ask(cluster: Cluster, method: typeof methods.put, fields = {}): Promise<Decoded> {
+  return callOnce((await cluster.leader()).clientPort, method, fields);
+}
+
+/** Sends requests to the leader, and checks that each acknowledged put has made a revision. */
+async function run(
+  cluster: Cluster,
+  name: WorkloadName,
+  shape: Shape,
+  limit: { calls?: number; ms?: number },
+): Promise<Load> {
+  const [count, inFlight] = SHAPES[shape];
+  const leader = await cluster.leader();
+  const revision = async () =>
+    Number(((await ask(cluster, methods.range, { key: 'x' }))['header'] as Decoded)['revision']);
+  const before = await revision();
+  const connections = await Promise.all(Array.from({ length: count }, () => connectTo(leader)));
+  const load = await repeat({ concurrency: count * inFlight, ...limit }, (index) =>
+    send(connections[index % count]!, WORKLOADS[name]),
+  );
+  for (const connection of connections) connection.close();
+  assert.equal((await revision()) - before, name.startsWith('put') ? load.latencies.length : 0);
+  return load;
+}
+
+async function measureLoad(
+  runners: readonly Runner[],
+  row: string,
+  { turns, turnMs }: Pick<Timing, 'turns' | 'turnMs'>,
+  runFor: (cluster: Cluster, ms: number) => Promise<Load>,
+): Promise<void> {
+  const results = await inTurns(runners, turns, async (cluster, turn) => {
+    if (turnMs > 0) await runFor(cluster, turn === 0 ? 2 * turnMs : turnMs / 4);
+    const before = cpuMs(cluster);
+    const load = await runFor(cluster, turnMs);
+    return { ...load, usedMs: cpuMs(cluster) - before };
+  });
+  for (const [contestant, loads] of results) {
+    const latencies = loads.flatMap((load) => load.latencies);
+    const thousands = latencies.length / 1000;
+    const seconds = sum(loads.map(({ totalMs }) => totalMs)) / 1000;
+    contestant.report(`${row}, per second`, latencies.length / seconds);
+    contestant.report(`${row}, p50 ms`, median(latencies));
+    contestant.report(`${row}, p99 ms`, percentile(latencies, 0.99));
+    contestant.report(`${row}, CPU ms/1000`, sum(loads.map(({ usedMs }) => usedMs)) / thousands);
+  }
+}
+
+async function measureIdle(runners: readonly Runner[], { settleMs }: Timing): Promise<void> {
+  await sleep(settleMs);
+  const measure = async ({ contestant, cluster }: Runner) => {
+    const before = cpuMs(cluster);
+    await sleep(settleMs);
+    const percent = (100 * (cpuMs(cluster) - before)) / settleMs;
+    const mebibytes = sum(cluster.members.map(residentMebibytes));
+    contestant.report('idle CPU of a member, %', percent / MEMBERS);
+    contestant.report('idle memory of a member, MiB', mebibytes / MEMBERS);
+  };
+  await Promise.all(runners.map(measure));
+}
+
+/** Sends a fixed number of requests, so that a faster program is not measured after more work. */
+async function measureMemory(runners: readonly Runner[]): Promise<void> {
+  for (const { contestant, cluster } of runners) {
+    const leader = await cluster.leader();
+    await run(cluster, 'range', 'c10m10', { calls: 120_000 });
+    await run(cluster, 'put, random keys', 'c10m10', { calls: 122_000 });
+    contestant.report('memory of the leader after the load, MiB', residentMebibytes(leader));
+    await sleep(REST_MS);
+    contestant.report('memory of the leader a minute later, MiB', residentMebibytes(leader));
+  }
+}
+
+/** Each contender has a lease, and releases the lock as soon as it holds it. */
+async function contend(cluster: Cluster, ms: number): Promise<Load> {
+  const connection = await connectTo(await cluster.leader());
+  const leases = await Promise.all(
+    Array.from({ length: CONTENDERS }, () => call(connection, methods.leaseGrant, { TTL: 3600 })),
+  );
+  return repeat({ concurrency: CONTENDERS, ms }, async (index) => {
+    const lease = leases[index]!['ID'] as bigint;
+    const { key } = await call(connection, recipes.lock, { name: 'bench', lease });
+    await call(connection, recipes.unlock, { key });
+  }).finally(() => connection.close());
+}
+
+/** Kills the leader, returns the time until the others acknowledge a write, and restarts it. */
+async function killLeader(cluster: Cluster): Promise<number> {
+  const leader = await cluster.leader();
+  const connections = await Promise.all((await cluster.followers()).map(connectTo));
+  const killedAt = performance.now();
+  const killed = leader.kill();
+  const acknowledgedAt: number[] = [];
+  while (acknowledgedAt.length === 0) {
+    assert.ok(performance.now() - killedAt < 30_000, 'no write was acknowledged');
+    for (const connection of connections) {
+      connection.start(WORKLOADS.put.path, WORKLOADS.put.next(), ({ status }) => {
+        if (status === 0) acknowledgedAt.push(performance.now());
+      });
+    }
+    await sleep(RETRY_MS);
+  }
+  for (const connection of connections) connection.close();
+  await killed;
+  leader.start();
+  await cluster.ready();
+  return acknowledgedAt[0]! - killedAt;
+}
+
+/**
+ * Stops a follower for a while, as the other members serve puts and gets in equal parts. Returns
+ * the time from its start until it answers a linearizable read.
+ */
+async function restartFollower(cluster: Cluster, perSecond: number) {
+  await run(cluster, 'put', 'c10m100', { calls: 100_000 });
+  const follower = (await cluster.followers())[0]!;
+  const others = cluster.members.filter((member) => member !== follower);
+  const connections = await Promise.all(others.map(connectTo));
+  const pairMs = (2 * 1000 * RESTART_CONCURRENCY) / perSecond;
+  let puts = 0;
+  let isOver = false;
+  await follower.terminate();
+  const loops = Array.from({ length: RESTART_CONCURRENCY }, async (_, index) => {
+    const connection = connections[index % connections.length]!;
+    while (!isOver) {
+      const pause = sleep(pairMs);
+      await send(connection, WORKLOADS['put, random keys']);
+      puts++;
+      await send(connection, WORKLOADS.range);
+      await pause;
+    }
+  });
+  await sleep(DOWN_MS);
+  const [startedAt, missedPuts] = [performance.now(), puts];
+  follower.start();
+  await cluster.memberReady(follower);
+  const ms = performance.now() - startedAt;
+  isOver = true;
+  await Promise.all(loops);
+  for (const connection of connections) connection.close();
+  return { ms, missedPuts };
+}

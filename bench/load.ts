@@ -1,0 +1,86 @@
+import assert from 'node:assert/strict';
+import { randomBytes, randomInt } from 'node:crypto';
+import { KVService } from '../src/rpc/generated/etcdserverpb.js';
+import { framed, type GrpcConnection, type Reply } from '../test/support/wire/grpc-connection.js';
+
+const { Put, Range } = KVService;
+
+/** A kind of request that can be sent many times. */
+export interface Workload {
+  readonly path: string;
+  /** The next request, with its gRPC prefix. */
+  readonly next: () => Buffer;
+  /** Bytes that a correct reply contains. */
+  readonly expected?: Buffer;
+}
+
+/** Random keys are uniformly distributed over this many. */
+const KEYS = 1_000_000;
+export const BENCH_PUT = { key: 'key-00000001', value: randomBytes(256) };
+
+export function always(path: string, request: Uint8Array, expected?: Buffer): Workload {
+  const frame = framed(request);
+  return { path, next: () => frame, ...(expected && { expected }) };
+}
+
+const get = (serializable: boolean) =>
+  always(Range.path, Range.request.encode({ key: BENCH_PUT.key, serializable }), BENCH_PUT.value);
+
+function putOnRandomKey(): Buffer {
+  const key = `key-${String(randomInt(KEYS)).padStart(8, '0')}`;
+  return framed(Put.request.encode({ ...BENCH_PUT, key }));
+}
+
+export const WORKLOADS = {
+  range: get(false),
+  'serializable range': get(true),
+  put: always(Put.path, Put.request.encode(BENCH_PUT)),
+  'put, random keys': { path: Put.path, next: putOnRandomKey },
+} satisfies Record<string, Workload>;
+
+/** Sends one request. Rejects if the reply is wrong, because the speed of errors is meaningless. */
+export async function send(
+  connection: GrpcConnection,
+  { path, next, expected }: Workload,
+): Promise<Buffer> {
+  const reply = await new Promise<Reply>((resolve) => connection.start(path, next(), resolve));
+  if (reply.status === 0 && (!expected || reply.body.includes(expected))) return reply.body;
+  assert.fail(`${path}: wrong reply with the status ${reply.status} ${reply.message}`);
+}
+
+export interface Load {
+  /** The duration of each call, in ms. */
+  readonly latencies: number[];
+  readonly totalMs: number;
+}
+
+/**
+ * Keeps `concurrency` calls in flight until `calls` have started or `ms` have passed, and waits for
+ * the last ones. Each of the concurrent loops passes its index to `call`.
+ */
+export async function repeat(
+  { concurrency = 1, calls = Infinity, ms = Infinity },
+  call: (index: number) => Promise<unknown>,
+): Promise<Load> {
+  const latencies: number[] = [];
+  const begunAt = performance.now();
+  const loop = async (_: unknown, index: number): Promise<void> => {
+    for (let now = begunAt; now - begunAt < ms && calls-- > 0;) {
+      const startedAt = now;
+      await call(index);
+      now = performance.now();
+      latencies.push(now - startedAt);
+    }
+  };
+  await Promise.all(Array.from({ length: concurrency }, loop));
+  return { latencies, totalMs: performance.now() - begunAt };
+}
+
+/** The value below which `part` of the values lie. */
+export function percentile(values: readonly number[], part: number): number {
+  const sorted = Float64Array.from(values).sort();
+  const place = (sorted.length - 1) * part;
+  return (sorted[Math.floor(place)]! + sorted[Math.ceil(place)]!) / 2;
+}
+
+export const median = (values: readonly number[]) => percentile(values, 0.5);

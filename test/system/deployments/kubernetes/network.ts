@@ -1,0 +1,77 @@
+// Stands in for the DNS server and kube-proxy.
+import { randomInt } from 'node:crypto';
+import { connect, createServer } from 'node:net';
+import { API_ADDRESS, API_PORT, SERVICE_RANGE } from '../../../interop/kubernetes/api-server.js';
+import { shell } from '../../../support/programs.js';
+import { api, sandbox } from './cluster.js';
+import type { EndpointSlice, Service } from './objects.js';
+
+/** For this long, DNS repeats an answer that may be out of date, as CoreDNS does. */
+const DNS_CACHE_MS = 5000;
+
+/** Both by UID. */
+const services = new Map<string, Service>();
+const slices = new Map<string, EndpointSlice>();
+
+/** Serves the names and addresses of services, with the endpoints that the controller finds. */
+export async function serveServices(): Promise<void> {
+  sandbox.reset('search cluster.local\noptions ndots:5');
+  await shell(`ip route add local ${SERVICE_RANGE} dev lo`);
+  forward(API_ADDRESS, 443, () => ['127.0.0.1'], API_PORT);
+  await api.watch<Service>('/api/v1/services', (service) => {
+    const { metadata, spec } = service;
+    if (services.has(metadata.uid)) return;
+    services.set(metadata.uid, service);
+    if (['None', API_ADDRESS].includes(spec.clusterIP)) return;
+    for (const { port, targetPort } of spec.ports) {
+      forward(spec.clusterIP, port, () => readyAddresses(service), targetPort);
+    }
+  });
+  await api.watch<EndpointSlice>('/apis/discovery.k8s.io/v1/endpointslices', (slice, isDeleted) => {
+    if (isDeleted) slices.delete(slice.metadata.uid);
+    else slices.set(slice.metadata.uid, slice);
+  });
+  setInterval(publishNames, DNS_CACHE_MS);
+}
+
+function readyEndpoints(service: Service) {
+  return [...slices.values()]
+    .filter(({ metadata }) => metadata.ownerReferences?.[0]?.uid === service.metadata.uid)
+    .flatMap(({ endpoints }) => endpoints ?? [])
+    .filter(({ conditions }) => conditions.ready);
+}
+
+const readyAddresses = (service: Service) =>
+  readyEndpoints(service).flatMap((one) => one.addresses);
+
+function publishNames(): void {
+  const { records } = sandbox.dns;
+  records.clear();
+  for (const service of services.values()) {
+    const { metadata, spec } = service;
+    const name = `${metadata.name}.${metadata.namespace}.svc.cluster.local`;
+    if (spec.clusterIP !== 'None') {
+      records.set(name, [spec.clusterIP]);
+      continue;
+    }
+    for (const { hostname, addresses } of readyEndpoints(service)) {
+      records.set(name, readyAddresses(service)).set(`${hostname}.${name}`, addresses);
+    }
+  }
+}
+
+/** Passes each connection on to one of the addresses that `targets` returns. */
+function forward(address: string, port: number, targets: () => string[], targetPort: number): void {
+  createServer({ noDelay: true }, (client) => {
+    const hosts = targets();
+    const host = hosts[randomInt(hosts.length || 1)];
+    if (host === undefined) {
+      client.destroy();
+      return;
+    }
+    const target = connect({ host, port: targetPort, noDelay: true });
+    client.on('error', () => target.destroy());
+    target.on('error', () => client.destroy());
+    client.pipe(target).pipe(client);
+  }).listen(port, address);
+}

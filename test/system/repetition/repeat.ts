@@ -1,0 +1,126 @@
+import assert from 'node:assert/strict';
+import { getEventListeners } from 'node:events';
+import { test } from 'node:test';
+import { getHeapCodeStatistics } from 'node:v8';
+import { GrpcChannel } from '../../../src/client/grpc-channel.js';
+import { type Coordinator, createCoordinator, RemoteClient } from '../../../src/etcd.js';
+import { until } from '../../support/until.js';
+import { bufferBytes, heapBytes } from '../../unit/api/heap.js';
+import { Log } from '../../unit/coordination/support.js';
+import { Cluster } from '../cluster/harness.js';
+import { loadBalancer } from '../cluster/load-balancer.js';
+
+/** Concurrent callers share the syncs of the disk, which makes the tests several times faster. */
+const CALLERS = 20;
+const WARM_UP = 500;
+/** With 10,000 repetitions, this detects a leak of 150 bytes per call. */
+export const MAX_GROWTH_BYTES = 1_500_000;
+const TIMEOUT_MS = 60_000;
+/** How often the machine may stall for a second during one test. */
+const MAX_STALLS = 3;
+// These two are not imported, so that a change of the client cannot loosen the check.
+const RESETS_PER_CONNECTION = 100;
+const WATCH_IDLE_MS = 500;
+/** The end of the frame with which Node.js gives up a connection: GOAWAY, ENHANCE_YOUR_CALM. */
+const GOAWAY = Buffer.from('070000000000' + '00000000' + '0000000b', 'hex');
+const GAUGES = [
+  'raftkv_lease_active',
+  'etcd_debugging_mvcc_watcher_total',
+  'etcd_debugging_mvcc_watch_stream_total',
+];
+
+export interface Scene {
+  readonly coordinator: Coordinator;
+  readonly client: RemoteClient;
+  /** A name that no concurrent caller uses. */
+  readonly name: string;
+  /** A signal that all calls share, and that never fires. */
+  readonly signal: AbortSignal;
+}
+
+/** What to repeat, by title. */
+export type Cases = Record<string, (scene: Scene) => Promise<unknown>>;
+
+/**
+ * Repeats each case over one connection to a real member, and checks that nothing is left behind.
+ * @param mayReconnect whether the cases reset HTTP/2 streams, so that the client replaces its
+ *   connection from time to time
+ */
+export function repeat(times: number, cases: Cases, mayReconnect = false): void {
+  for (const [title, play] of Object.entries(cases)) {
+    test(`${title}, ${times} times`, async (t) => {
+      const cluster = await Cluster.start({ program: 'raftkv', members: 1 });
+      t.after(() => cluster.destroy());
+      const balancer = await loadBalancer(cluster.endpoints, (sent) =>
+        assert.ok(!sent.includes(GOAWAY), 'the connection has died'),
+      );
+      // On a slow machine, a release can time out, and the client then looks for another member.
+      const searches = t.mock.method(GrpcChannel.prototype, 'reconnect').mock;
+      const client = new RemoteClient({
+        endpoints: [balancer.endpoint],
+        commandTimeoutMs: TIMEOUT_MS,
+      });
+      t.after(() => client.close());
+      t.after(balancer.close);
+      const logger = new Log();
+      const coordinator = createCoordinator({ client, logger, defaultTimeoutMs: TIMEOUT_MS });
+      const { signal } = new AbortController();
+      const run = async (left: number): Promise<number> => {
+        const callers = Array.from({ length: CALLERS }, async (_, caller) => {
+          const name = `${title}/${caller}.`;
+          while (left-- > 0) await play({ coordinator, client, name, signal });
+        });
+        await Promise.all(callers);
+        return dataBytes();
+      };
+
+      await client.status({ waitForReady: true });
+      const startedAt = performance.now();
+      const usedBytes = await run(WARM_UP);
+      await run(times);
+      await until('the memory is freed', async () => (await run(0)) < usedBytes + MAX_GROWTH_BYTES);
+      // A renewal resolves just before its stream ends, so allow for one round trip.
+      await client.put('alive', '');
+      assert.deepEqual(getEventListeners(signal, 'abort'), []);
+      await until('no watch is left', () => areZero(cluster, GAUGES.slice(1)));
+      await coordinator.close();
+      await until('no lease is left', () => areZero(cluster, GAUGES));
+      assert.deepEqual(unexpectedLines(logger), []);
+      await client.put('alive', '');
+      const open = () => balancer.sockets.filter(({ destroyed }) => !destroyed);
+      await until('one connection is open', () => open().length === 1);
+      if (!mayReconnect && searches.callCount() === 0) {
+        const resets = await maxIdleResets(cluster, performance.now() - startedAt);
+        const replaced = balancer.sockets.length - 1;
+        assert.ok(replaced <= resets / RESETS_PER_CONNECTION, `${replaced} new connections`);
+      }
+    });
+  }
+}
+
+/** How often the client can have reset its idle watch stream, as it does on a slow machine. */
+async function maxIdleResets(cluster: Cluster, elapsedMs: number): Promise<number> {
+  const { text } = await cluster.members[0]!.probe('/metrics');
+  const streams = /^grpc_server_started_total\{.*grpc_method="Watch".* (\d+)$/m.exec(text)?.[1];
+  return Math.min(Number(streams ?? 0), elapsedMs / WATCH_IDLE_MS);
+}
+
+/** A stall of one second makes close() report what it waits for. Only a hang repeats the report. */
+function unexpectedLines(logger: Log): Log['lines'] {
+  const reports = logger.with('close() is waiting for work to end or locks to be released');
+  const isRepeated = new Set(reports.map(({ holds }) => String(holds))).size < reports.length;
+  if (isRepeated || reports.length > MAX_STALLS * CALLERS) return logger.lines;
+  return logger.lines.filter((line) => !reports.includes(line));
+}
+
+/** The memory in use, without compiled code, which grows by about 1 MB as V8 optimizes a case. */
+export function dataBytes(): number {
+  const usedBytes = bufferBytes() + heapBytes();
+  const code = getHeapCodeStatistics();
+  return usedBytes - code.code_and_metadata_size - code.bytecode_and_metadata_size;
+}
+
+async function areZero(cluster: Cluster, gauges: readonly string[]): Promise<boolean> {
+  const { text } = await cluster.members[0]!.probe('/metrics');
+  return gauges.every((gauge) => text.includes(`\n${gauge} 0\n`));
+}

@@ -1,0 +1,123 @@
+/* What the code of the README and of each guide must survive. */
+import assert from 'node:assert/strict';
+import { mkdirSync, mkdtempSync, symlinkSync } from 'node:fs';
+import { dirname, join } from 'node:path';
+import { readProjectFile } from '../../support/programs.js';
+import { until } from '../../support/until.js';
+import { Running } from '../../unit/cli/processes.js';
+import type { Sandbox } from '../names/sandbox.js';
+import { type Launch, NAME, PEER_SETTINGS, type Replica, Service } from './service.js';
+import { assertExclusive, isRunning, REPORT, workOf } from './work.js';
+
+/**
+ * The work that the pages leave to the reader. It ignores its signal, and ends three seconds after
+ * SIGTERM, so every event of the story happens during a tick. SIGWINCH, which no framework
+ * handles, ends it at once.
+ */
+export const SEND_INVOICES = `
+const stopping = new Promise((resolve) => process.once('SIGTERM', resolve));
+export async function sendInvoices({ tick }: { tick: Date }) {
+  const log = (msg: string) => console.log(JSON.stringify({ time: Date.now(), msg, tick }));
+  await new Promise((resolve) => {
+    process.once('SIGWINCH', resolve);
+    void stopping.then(() => setTimeout(resolve, 3000));
+    log('sending the report');
+  });
+  log('sent the report');
+}`;
+
+/** Gives the code of a page a tick each second, and the DNS name of the sandbox. */
+export function adapt(code: string): string {
+  return code.replace('0 3 * * *', '* * * * * *').replace('api-headless', NAME);
+}
+
+interface Application {
+  readonly page: string;
+  /** The arguments of `env` that start it in a container whose files are below `root`. */
+  readonly command: (root: string) => readonly string[];
+  readonly ready: Launch['ready'];
+  readonly ending?: Launch['ending'];
+}
+
+/** Each process begins with no files, except for those in the volumes that the page asks for. */
+function inContainers({ page, command, ready, ending = 0 }: Application): Launch {
+  const volumes = readProjectFile(page).match(/(?<=volume\s+at\s+`)[^`]+/g) ?? [];
+  const start: Launch['start'] = (host) => {
+    const root = mkdtempSync(`${host.tmpdir}-`);
+    for (const path of new Set(volumes)) {
+      mkdirSync(join(host.tmpdir, path), { recursive: true });
+      mkdirSync(dirname(join(root, path)), { recursive: true });
+      symlinkSync(join(host.tmpdir, path), join(root, path));
+    }
+    const TMPDIR = join(root, 'tmp');
+    mkdirSync(TMPDIR, { recursive: true });
+    const program = [...host.enter, 'env'];
+    return new Running(command(root), { ...PEER_SETTINGS, TMPDIR }, { program, cwd: root });
+  };
+  return { start, ready, ending };
+}
+
+/** Waits until a tick runs. Returns the running replicas, beginning with the one that has it. */
+async function busyFirst(service: Service): Promise<[Replica, ...Replica[]]> {
+  const find = () => workOf(service.running, REPORT).find(isRunning)?.replica;
+  await until('a tick runs', () => find() !== undefined);
+  const busy = find() as Replica;
+  return [busy, ...service.running.filter((replica) => replica !== busy)];
+}
+
+/** Ends the running tick, and waits for the next one, which cannot begin without a majority. */
+async function nextTick(service: Service): Promise<void> {
+  const [busy] = await busyFirst(service);
+  const begun = () => workOf(service.replicas, REPORT).length;
+  const before = begun();
+  busy.process.signal('SIGWINCH');
+  await until('the next tick begins', () => begun() > before);
+}
+
+const EVENTS: Readonly<Record<string, (service: Service) => Promise<void>>> = {
+  'the first start': (service) => service.startOnNewHosts(3),
+  async 'a deploy'(service) {
+    for (const old of await busyFirst(service)) {
+      await service.startOnNewHosts(1);
+      await service.retire(old);
+    }
+  },
+  async 'scaling to one'(service) {
+    const leaving = (await busyFirst(service)).slice(0, 2);
+    await Promise.all(leaving.map((replica) => service.retire(replica)));
+  },
+  'scaling back': (service) => service.startOnNewHosts(2),
+  async 'a crash of two'(service) {
+    const crashing = (await busyFirst(service)).slice(0, 2);
+    await Promise.all(crashing.map((replica) => replica.kill()));
+    await service.start(crashing.map(({ host }) => host));
+  },
+  async 'a stop and a start of all'(service) {
+    const all = await busyFirst(service);
+    await Promise.all(all.map((replica) => replica.stop()));
+    await service.start(all.map(({ host }) => host));
+  },
+};
+
+/** After each event the job must continue. Only a crash may interrupt or repeat a tick. */
+export async function playStory(sandbox: Sandbox, application: Application): Promise<void> {
+  const service = new Service(sandbox, inContainers(application));
+  try {
+    for (const [name, happen] of Object.entries(EVENTS)) {
+      await happen(service)
+        .then(() => nextTick(service))
+        .catch((cause: unknown) => {
+          const logs = service.running.map(({ process }) => process.output.slice(-2_000));
+          throw new Error(`failed at ${name}: ${String(cause)}\n${logs.join('\n')}`, { cause });
+        });
+    }
+    assertExclusive(service.replicas);
+    for (const work of workOf(service.replicas, REPORT)) {
+      const { isSent, replica, subject } = work;
+      assert.ok(isSent || replica.isKilled || isRunning(work), `a stop interrupted ${subject}`);
+      assert.doesNotMatch(replica.process.output, /was not recorded/);
+    }
+  } finally {
+    await Promise.all(service.running.map((replica) => replica.kill()));
+  }
+}

@@ -1,0 +1,96 @@
+// The files that are generated from the table of options.
+import { environmentName, optionList } from '../../../src/config/options.js';
+import { IGNORED, REJECTED } from '../../../src/config/unsupported.js';
+import { SERVER_KEYS } from '../../../src/embed/node-options.js';
+import { groupBy } from '../../../src/lib/group-by.js';
+
+/** The table of all options in config/README.md. */
+export function optionReference(): string {
+  const rows = optionList.map(({ flag, kind, defaultText, help }) => {
+    return (
+      `| \`${flag}\` | ${kind.label.replaceAll('|', ' \\| ')} | ` +
+      `${defaultText ? `\`${defaultText}\`` : ''} | ${help.replaceAll('<', '&lt;')} |\n`
+    );
+  });
+  return [
+    '| Flag and key | Value | Default | Description |\n| --- | --- | --- | --- |\n',
+    ...rows,
+  ].join('');
+}
+
+/** The text of config/raftkv.example.yaml: every key with its default, commented out. */
+export function exampleFile(): string {
+  return [
+    '# All options of `raftkv server` with their defaults. Uncomment the options to change.',
+    '#',
+    '#   raftkv server --config-file raftkv.yaml',
+    '#',
+    `# Flags (--name) override environment variables (${environmentName('name')}), ` +
+      'which override this file. The file can also be JSON.',
+    ...[...groupBy(optionList, ({ group }) => group)].flatMap(([group, members]) => [
+      `\n# ---- ${group} ----`,
+      ...members.map(({ flag, defaultText, help }) =>
+        `\n# ${help}\n# ${flag}: ${yamlOf(defaultText)}`.trimEnd(),
+      ),
+    ]),
+    '',
+  ].join('\n');
+}
+
+function yamlOf(defaultText: string | null): string {
+  if (defaultText === null) return '';
+  return /^$|\{/.test(defaultText) ? `'${defaultText}'` : defaultText;
+}
+
+/** The table of the flags of etcd that raftkv lacks, in config/README.md. */
+export function unsupportedReference(): string {
+  const rows = (table: typeof IGNORED, result: string) =>
+    table.map(
+      ([flags, reason]) => `| \`${flags.replaceAll(' ', '`, `')}\` | ${result} | ${reason} |\n`,
+    );
+  return [
+    '| Flag of etcd | In raftkv | Reason |\n| --- | --- | --- |\n',
+    ...rows(IGNORED, 'ignored'),
+    ...rows(REJECTED, 'rejected, unless it is off'),
+  ].join('');
+}
+
+/** The types for the labels of `Kind`, except for choices. */
+const TYPES: Readonly<Record<string, string>> = {
+  'true|false': 'boolean',
+  number: 'number',
+  duration: 'string | number',
+  milliseconds: 'string | number',
+  size: 'string | number',
+  URLs: 'string | readonly string[]',
+  'one,two,...': 'string | readonly string[]',
+  'path|URL': 'string',
+};
+
+function typeOf(label: string): string {
+  const isChoice = /^[\w.-]+(\|[\w.-]+)+$/.test(label);
+  return TYPES[label] ?? (isChoice ? `'${label.replaceAll('|', "' | '")}'` : 'string');
+}
+
+function docComment(text: string): string {
+  const line = `  /** ${text} */\n`;
+  if (line.length <= 100) return line;
+  return `  /**\n${text.replace(/(.{1,95})( |$)/g, '   * $1\n')}   */\n`;
+}
+
+/** The text of src/embed/server-options.ts. */
+export function serverOptionsType(): string {
+  const properties = optionList
+    .filter(({ flag }) => SERVER_KEYS.has(flag))
+    .map(({ flag, kind, defaultText, help }) => {
+      const comment = docComment(defaultText ? `${help} Default: \`${defaultText}\`.` : help);
+      const name = flag.includes('-') ? `'${flag}'` : flag;
+      return `${comment}  readonly ${name}?: ${typeOf(kind.label)} | undefined;\n`;
+    });
+  return `// Do not edit. \`npm run rewrite\` generates this file from the options in src/config/groups.
+
+/** The options of \`raftkv server\` that {@link NodeOptions.server} accepts. */
+export interface ServerOptions {
+${properties.join('')}}
+`;
+}

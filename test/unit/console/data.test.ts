@@ -1,0 +1,299 @@
+import assert from 'node:assert/strict';
+import { afterEach, test } from 'node:test';
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import fc from 'fast-check';
+import { call, session } from '../../../src/console/data/api.js';
+import { encodeText, endOfPrefix, parseKey, showKey } from '../../../src/console/data/bytes.js';
+import { followKey, type KeyEvent, readHistory } from '../../../src/console/data/keys.js';
+import { type Folder, KeyTree } from '../../../src/console/data/tree.js';
+import {
+  detectFormat,
+  FORMATS,
+  layOut,
+  present,
+  summarize,
+} from '../../../src/console/data/values.js';
+import { AWKWARD_VALUES } from './awkward-values.js';
+
+const bytes = fc.uint8Array().map((array) => String.fromCharCode(...array));
+
+test('every key can be shown, and is found again from the text', () => {
+  fc.assert(fc.property(bytes, (key) => assert.equal(parseKey(showKey(key)), key)));
+  fc.assert(
+    fc.property(fc.string({ unit: 'grapheme' }), (text) =>
+      assert.equal(parseKey(showKey(encodeText(text))), encodeText(text)),
+    ),
+  );
+  assert.equal(showKey(encodeText('/größe')), '/größe');
+  assert.equal(showKey('a\xff\n'), 'a\\xff\\x0a');
+});
+
+test('the end of a prefix follows all keys with the prefix, and precedes all later ones', () => {
+  fc.assert(
+    fc.property(bytes, bytes, (prefix, rest) => {
+      const end = endOfPrefix(prefix);
+      assert.ok(end === '\0' || prefix + rest < end);
+    }),
+  );
+  assert.equal(endOfPrefix('a/'), 'a0');
+  assert.equal(endOfPrefix('a\xff'), 'b');
+  assert.equal(endOfPrefix('\xff'), '\0');
+});
+
+test('recognizes the format of a value', () => {
+  const formats = ['{"a":1}', 'a: 1\nb:\n  - 2\n', 'Hello: world', '', '[not json]'].map((text) =>
+    detectFormat(encodeText(text)),
+  );
+  assert.deepEqual(formats, ['JSON', 'YAML', 'text', 'text', 'text']);
+  assert.equal(detectFormat('\xff\0'), 'hex');
+});
+
+test('a value that is shown in any format and saved without changes stays the same', () => {
+  const unchanged = (value: string): void => {
+    for (const format of [detectFormat(value), 'text', 'hex'] as const) {
+      const { text, read } = present(value, format);
+      assert.equal(read(text), value);
+      assert.equal(text.replace(/\r\n?/g, '\n'), text, 'a text area keeps the text');
+    }
+  };
+  fc.assert(fc.property(bytes, unchanged));
+  fc.assert(fc.property(fc.json(), (json) => unchanged(encodeText(json))));
+  unchanged('{"id":12345678901234567890,"x":1.0}');
+  unchanged('{ "a": 1 }');
+  for (const value of ['a\r\nb\r\n', 'a\r\nb\n', 'a\rb', '{\r\n"a": 1}', '\xff\x01']) {
+    unchanged(value);
+  }
+});
+
+test('lays out JSON without changing its tokens', () => {
+  assert.equal(
+    layOut('{"b":[1,{}],"1":"a, b"}', '  '),
+    '{\n  "b": [\n    1,\n    {}\n  ],\n  "1": "a, b"\n}',
+  );
+  fc.assert(
+    fc.property(fc.json(), (json) =>
+      assert.deepEqual(JSON.parse(layOut(json, '  ')), JSON.parse(json)),
+    ),
+  );
+});
+
+const realFetch = globalThis.fetch;
+afterEach(() => void (globalThis.fetch = realFetch));
+
+type Body = Readonly<Record<string, unknown>>;
+
+/** Answers the requests of the console instead of a member. */
+function answerWith(answer: (path: string, body: Body) => object | Promise<object>): void {
+  globalThis.fetch = async (url, options) => {
+    const found = await answer(
+      (url as URL).href.replace(/.*\/v3\//, ''),
+      JSON.parse(options?.body as string) as Body,
+    );
+    return new Response(`${JSON.stringify(found)}\n`);
+  };
+}
+
+test('follows a key that was last written before the latest compaction', async () => {
+  const compactRevision = 90;
+  const old = { key: btoa('a'), value: btoa('1'), mod_revision: '5', version: '1' };
+  answerWith((path, body) => {
+    if (path === 'kv/range') return { header: { revision: '100' }, kvs: [old] };
+    const from = Number((body['create_request'] as Body)['start_revision']);
+    if (from <= compactRevision) {
+      return { result: { canceled: true, compact_revision: String(compactRevision) } };
+    }
+    return { result: { events: [{ kv: { ...old, value: btoa('2'), mod_revision: '101' } }] } };
+  });
+  const { signal } = new AbortController();
+  const seen: unknown[] = [];
+  for await (const { entry, revision } of followKey('a', signal)) {
+    if (seen.push([entry?.value, revision]) === 2) break;
+  }
+  assert.deepEqual(seen, [
+    ['1', 100],
+    ['2', 101],
+  ]);
+  assert.deepEqual(await readHistory('a', compactRevision, 5, 10, signal), []);
+});
+
+test('a request that was sent before the login does not end the session', async () => {
+  const rejected = { code: 3, message: 'etcdserver: user name is empty' };
+  globalThis.fetch = async () => {
+    await nextTurn();
+    return new Response(JSON.stringify(rejected), { status: 400 });
+  };
+  const early = call('kv/range', {});
+  session.value = { user: 'ann', token: 'ann.1' };
+  await assert.rejects(early);
+  assert.equal(session.value?.user, 'ann');
+  await assert.rejects(call('kv/range', {}));
+  assert.equal(session.value, null);
+});
+
+const NO_ENTRY = { value: '', createRevision: 0, modRevision: 0, version: 1, lease: '0' };
+
+/** A store whose responses arrive when the test says so. */
+class SlowStore {
+  readonly keys = new Set<string>();
+  readonly events: KeyEvent[] = [];
+  readonly #responses: (() => void)[] = [];
+
+  change(key: string, isDelete: boolean): void {
+    if (isDelete && !this.keys.delete(key)) return;
+    if (!isDelete) this.keys.add(key);
+    const modRevision = this.#revision + 1;
+    const entry = { ...NO_ENTRY, key, modRevision };
+    this.events.push({ isDelete, entry });
+  }
+
+  get #revision(): number {
+    return this.events.length + 1;
+  }
+
+  range(body: Body): Promise<object> {
+    const [from, end] = [atob(body['key'] as string), atob(body['range_end'] as string)];
+    const found = [...this.keys].filter((key) => key >= from && (end === '\0' || key < end)).sort();
+    const response = {
+      header: { revision: String(this.#revision) },
+      kvs: found.slice(0, 3).map((key) => ({ key: btoa(key) })),
+      more: found.length > 3,
+    };
+    return new Promise((resolve) => this.#responses.push(() => resolve(response)));
+  }
+
+  /** Returns false if no request waits. */
+  async respond(): Promise<boolean> {
+    const next = this.#responses.shift();
+    next?.();
+    await nextTurn();
+    return next !== undefined;
+  }
+
+  /** Delivers the changes that the tree does not contain yet. */
+  deliver(tree: KeyTree): void {
+    if (tree.revision > 0 && tree.revision < this.#revision) {
+      tree.apply(this.events.slice(tree.revision - 1));
+    }
+  }
+}
+
+const treeKey = fc.string({ unit: fc.constantFrom('a', 'b', '/'), minLength: 1, maxLength: 5 });
+const step = fc.oneof(
+  fc.record({ kind: fc.constantFrom('put', 'put', 'delete', 'reveal'), key: treeKey }),
+  fc.record({ kind: fc.constantFrom('open', 'load', 'respond', 'deliver'), key: fc.constant('') }),
+);
+
+test('a row keeps its place when others add keys above it, or delete it', () => {
+  const tree = new KeyTree('', '/');
+  const put = (...keys: readonly string[]) =>
+    tree.apply(keys.map((key) => ({ isDelete: false, entry: { ...NO_ENTRY, key } })));
+  tree.root.next = null;
+  put('b', 'c/1', 'd');
+  const { folder } = tree.rows.value[1]!;
+  assert.ok(folder);
+  folder.next = null;
+  tree.toggle(folder);
+  put('c/1', 'c/2');
+  const focused = tree.rows.value[3]!;
+  assert.equal(focused.path, 'c/2');
+  put('a', 'c/0');
+  assert.equal(tree.indexOf(focused), 5);
+  tree.apply([{ isDelete: true, entry: { ...NO_ENTRY, key: 'c/2' } }]);
+  assert.equal(tree.indexOf(focused), 5, 'the next row');
+  tree.toggle(folder);
+  assert.equal(tree.indexOf(focused), 2, 'the closed folder');
+});
+
+test('the tree shows all keys and no others, however changes and responses interleave', async () => {
+  await fc.assert(
+    fc.asyncProperty(
+      fc.constantFrom('', '/'),
+      fc.array(treeKey),
+      fc.array(step),
+      async (separator, first, steps) => {
+        const store = new SlowStore();
+        for (const key of first) store.change(key, false);
+        answerWith((_path, body) => store.range(body));
+        const tree = new KeyTree('', separator);
+        const openAll = (): void => {
+          for (const { folder } of tree.rows.value) {
+            if (folder && !folder.isOpen) tree.toggle(folder);
+          }
+        };
+        const loadAll = (): void => {
+          for (const row of tree.rows.value) if (row.isPlaceholder) void tree.loadMore(row.parent);
+        };
+        for (const { kind, key } of steps) {
+          if (kind === 'put' || kind === 'delete') store.change(key, kind === 'delete');
+          else if (kind === 'reveal') tree.reveal(key);
+          else if (kind === 'open') openAll();
+          else if (kind === 'load') loadAll();
+          else if (kind === 'respond') await store.respond();
+          else store.deliver(tree);
+          for (const [index, row] of tree.rows.value.entries()) {
+            assert.equal(tree.indexOf(row), index);
+          }
+        }
+        do {
+          store.deliver(tree);
+          openAll();
+          loadAll();
+        } while (await store.respond());
+        const shown = (folder: Folder): string[] =>
+          folder.children.flatMap(({ path, folder: inner }) =>
+            inner ? [`[${path}]`, ...shown(inner)] : [path],
+          );
+        const keys = [...store.keys].sort();
+        const expected = (prefix: string): string[] => {
+          const paths = keys
+            .filter((key) => key.startsWith(prefix))
+            .map((key) => {
+              const at = separator === '' ? -1 : key.indexOf(separator, prefix.length);
+              return at < 0 ? key : key.slice(0, at + 1);
+            });
+          return [...new Set(paths)].flatMap((path) =>
+            separator !== '' && path.endsWith(separator) && path !== prefix
+              ? [`[${path}]`, ...expected(path)]
+              : [path],
+          );
+        };
+        assert.deepEqual(shown(tree.root), expected(''));
+      },
+    ),
+    { numRuns: 300 },
+  );
+});
+
+test('every value has a format, and a text of limited size in each format', () => {
+  const check = (value: string): void => {
+    for (const format of [detectFormat(value), ...FORMATS]) {
+      assert.ok(present(value, format).text.length <= 3 * value.length + 2 ** 20);
+    }
+    assert.ok(summarize(value).length <= 202);
+  };
+  for (const value of Object.values(AWKWARD_VALUES)) check(value);
+  const part = fc.constantFrom(
+    ...'a: |- |? |*a|&a |*|!!set |!!omap |!!binary |<<: |[|]|{|}|"|\n|  |---\n|%YAML 1.1\n'.split(
+      '|',
+    ),
+  );
+  fc.assert(fc.property(fc.array(part), (parts) => check(`a: ${parts.join('')}\n`)));
+  assert.equal(detectFormat('files: *.txt\n'), 'text');
+  assert.equal(detectFormat('a: &x 1\nb: *x\n'), 'YAML');
+});
+
+test('a summary shows the start of a value, even if it ends within a character', () => {
+  assert.equal(summarize('short'), 'short');
+  assert.equal(summarize('\0\xff'), '00 ff');
+  assert.equal(summarize(encodeText(`a${'€'.repeat(1_000)}`)), `a${'€'.repeat(199)} …`);
+});
+
+test('the tree takes a key with any number of separators, and any number of changes at once', () => {
+  const tree = new KeyTree('', '/');
+  const key = 'a/'.repeat(100_000);
+  tree.reveal(key);
+  assert.ok(tree.rows.value.length < 100);
+  const entry = { key: 'b', value: '', createRevision: 2, modRevision: 2, version: 1, lease: '0' };
+  tree.apply(new Array<KeyEvent>(200_000).fill({ isDelete: true, entry }));
+  assert.equal(tree.revision, 2);
+});

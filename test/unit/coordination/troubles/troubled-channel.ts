@@ -1,0 +1,136 @@
+import {
+  type Channel,
+  type ChannelCall,
+  ChannelError,
+  type ChannelStream,
+  type ChannelStreamListener,
+} from '../../../../src/client/channel.js';
+import { aborted, unreachable } from '../../../../src/client/errors.js';
+import { type Clock, withoutPauses } from '../../../../src/lib/clock.js';
+import { Deadlines } from '../../../../src/lib/deadlines.js';
+import { onAbort } from '../../../../src/lib/on-abort.js';
+import { AuthService } from '../../../../src/rpc/generated/etcdserverpb.js';
+import { EtcdError, Status } from '../../../../src/rpc/status.js';
+
+const RESET = new ChannelError(Status.UNAVAILABLE, 'Connection dropped');
+const CANCELLED = new ChannelError(Status.CANCELLED, 'cancelled');
+const TIMED_OUT = new ChannelError(Status.DEADLINE_EXCEEDED, 'timed out');
+const EXPIRED = new ChannelError(Status.UNAUTHENTICATED, EtcdError.invalidAuthToken);
+
+/** A channel to a member, on which a trouble can begin at any request or response. */
+export class TroubledChannel implements Channel {
+  readonly endpoint = 'troubled';
+  isConnected = true;
+  /** The only token that is accepted. */
+  token = 'token';
+  /** The requests and the bytes of responses so far. */
+  readonly cost = { requests: 0, bytes: 0 };
+  /** Each function ends one open call. */
+  readonly open = new Set<(error: ChannelError) => void>();
+  /** Decides what happens to a request, in place of its execution. */
+  intercept: (method: string) => ChannelError | 'silence' | undefined = () => undefined;
+  /** Called before a request is executed, and before its first response is delivered. */
+  onMoment: (moment: 'request' | 'response') => void = () => undefined;
+  readonly #timeouts: Deadlines;
+
+  constructor(
+    private readonly inner: Channel,
+    private readonly clock: Clock,
+  ) {
+    this.#timeouts = new Deadlines(withoutPauses(clock));
+  }
+
+  async ready(_timeoutMs: number, signal?: AbortSignal): Promise<void> {
+    if (signal?.aborted) throw aborted(this.endpoint, signal);
+    if (!this.isConnected) throw unreachable(this.endpoint, 'connection refused');
+  }
+
+  unary(call: ChannelCall, request: Uint8Array): Promise<Buffer> {
+    return new Promise((onMessage, onEnd) => {
+      this.#start(call, { onMessage, onEnd }, (listener) => {
+        this.#execute(call, request).then(
+          (response) => {
+            listener.onMessage(response);
+            listener.onEnd(null);
+          },
+          (error: unknown) => listener.onEnd(error instanceof ChannelError ? error : RESET),
+        );
+        return undefined;
+      });
+    });
+  }
+
+  stream(call: ChannelCall, listener: ChannelStreamListener): ChannelStream {
+    return this.#start(call, listener, (own) =>
+      this.inner.stream({ path: call.path, timeoutMs: Infinity }, own),
+    );
+  }
+
+  /** Like a channel over the network, so that the client divides a timeout among its attempts. */
+  reconnect(): void {}
+
+  endCalls(error = RESET): void {
+    for (const end of this.open) end(error);
+  }
+
+  close(): void {
+    this.endCalls(CANCELLED);
+    this.inner.close();
+  }
+
+  async #execute({ path }: ChannelCall, request: Uint8Array): Promise<Buffer> {
+    const login = AuthService.Authenticate;
+    if (path === login.path) return login.response.encode({ token: this.token });
+    return this.inner.unary({ path, timeoutMs: Infinity }, request);
+  }
+
+  #start(
+    call: ChannelCall,
+    listener: ChannelStreamListener,
+    forward: (listener: ChannelStreamListener) => ChannelStream | undefined,
+  ): ChannelStream {
+    if (call.signal?.aborted) throw CANCELLED;
+    const method = call.path.split('/').at(-1) ?? '';
+    let stream: ChannelStream | undefined;
+    let responses = 0;
+    const cancel = (): void => {
+      this.open.delete(end);
+      this.#timeouts.delete(timer);
+      removeListener?.();
+      stream?.cancel();
+    };
+    const end = (error: ChannelError | null): void => {
+      if (!this.open.has(end)) return;
+      cancel();
+      listener.onEnd(error);
+    };
+    const deadline = this.#timeouts.clock.now() + call.timeoutMs;
+    const timer = this.#timeouts.add({ deadline, onDeadline: () => end(TIMED_OUT) });
+    const removeListener = call.signal && onAbort(call.signal, () => end(CANCELLED));
+    // As in Node.js, timers that are due fire before a response is read.
+    const deliver = (task: () => void) =>
+      this.clock.defer(() => {
+        if (this.open.has(end) && this.intercept(method) !== 'silence') task();
+      });
+    this.open.add(end);
+    this.cost.requests++;
+    this.onMoment('request');
+    const isExpired = call.token !== undefined && call.token !== this.token;
+    const fate = this.intercept(method) ?? (isExpired ? EXPIRED : undefined);
+    if (fate instanceof ChannelError) {
+      deliver(() => end(fate));
+    } else if (fate === undefined && this.open.has(end)) {
+      const listenerOfMember: ChannelStreamListener = {
+        onMessage: (message) => {
+          this.cost.bytes += message.length;
+          if (responses++ === 0) this.onMoment('response');
+          deliver(() => listener.onMessage(message));
+        },
+        onEnd: (error) => deliver(() => end(error)),
+      };
+      if (this.inner.isConnected) stream = forward(listenerOfMember);
+      else deliver(() => end(RESET));
+    }
+    return { send: (message) => stream?.send(message), end: () => stream?.end(), cancel };
+  }
+}

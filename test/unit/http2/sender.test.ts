@@ -1,0 +1,82 @@
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { Output, OutputPool } from '../../../src/http2/output.js';
+import { ReplyHeaders } from '../../../src/http2/reply-headers.js';
+import { type Outgoing, Sender, type SendingCall } from '../../../src/http2/sender.js';
+import { heapBytes } from '../api/heap.js';
+import { duplexPair, message } from './raw-client.js';
+
+test('a larger connection window does not visit calls that wait for the window of their own stream', () => {
+  const [near] = duplexPair();
+  const sender = new Sender(new Output(near, new OutputPool()), new ReplyHeaders());
+  const finished: number[] = [];
+  let looks = 0;
+  const callOf = (id: number): SendingCall => {
+    const outgoing: Outgoing = sender.open();
+    return {
+      id,
+      isStream: false,
+      get outgoing() {
+        looks++;
+        return outgoing;
+      },
+      onFlushed() {},
+      onFinished: () => finished.push(id),
+    };
+  };
+  sender.onInitialWindow(10, []);
+  const calls = Array.from({ length: 1_000 }, (_, place) => callOf(2 * place + 1));
+  for (const call of calls) {
+    sender.send(call, Buffer.alloc(100));
+    sender.end(call, null);
+  }
+  looks = 0;
+  for (let update = 0; update < 100; update++) sender.onConnectionWindow(1);
+  assert.equal(looks, 0);
+  sender.onInitialWindow(105, calls);
+  sender.onConnectionWindow(100_000);
+  // The duplex stream buffers only a part before it is read, so not all calls can finish.
+  assert.ok(finished.length > 100, String(finished.length));
+  assert.deepEqual(
+    finished,
+    [...finished].sort((a, b) => a - b),
+  );
+  for (const call of calls) sender.discard(call);
+  assert.equal(sender.queuedBytes, 0);
+});
+
+test('many small messages that the client does not read take little more memory than their content', () => {
+  const [near, far] = duplexPair();
+  const sender = new Sender(new Output(near, new OutputPool()), new ReplyHeaders());
+  sender.onInitialWindow(0, []);
+  const outgoing = sender.open();
+  const call: SendingCall = { id: 1, isStream: true, outgoing, onFlushed() {}, onFinished() {} };
+  const before = heapBytes();
+  const count = 100_000;
+  for (let i = 0; i < count; i++) sender.send(call, Buffer.from(`${i} `));
+  const used = heapBytes() - before;
+  assert.ok(used < 20 * count, `${used} bytes`);
+  assert.ok(call.outgoing.bytes > 5 * count);
+  const expected = Buffer.concat(Array.from({ length: 1_000 }, (_, i) => message(`${i} `)));
+  const large = Buffer.alloc(5_000, 'l');
+
+  const other = sender.open();
+  const mixed: SendingCall = {
+    id: 3,
+    isStream: true,
+    outgoing: other,
+    onFlushed() {},
+    onFinished() {},
+  };
+  for (let i = 0; i < 1_000; i++) sender.send(mixed, Buffer.from(`${i} `));
+  sender.send(mixed, large);
+  sender.send(mixed, Buffer.from('last'));
+  const all = Buffer.concat([expected, message(large), message('last')]);
+  assert.equal(other.bytes, all.length);
+  const taken = Buffer.alloc(all.length);
+  for (let at = 0; at < all.length; at += 777) {
+    other.take(Math.min(777, all.length - at), taken, at);
+  }
+  assert.deepEqual(taken, all);
+  far.destroy();
+});
