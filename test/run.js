@@ -1,30 +1,45 @@
-// Runs tests:
-//   node test/run.js --quick               all *.test.ts except *.slow.test.ts (`npm test`)
-//   node test/run.js --slow                the *.slow.test.ts that `.ci/run` runs
-//   node test/run.js --nightly             those that `.ci/run nightly` runs
-//   node test/run.js --clients             those that download and build other programs
-//   node test/run.js --repetition          those that repeat each call of the library
-//   node test/run.js kv raft/log.test.ts   folders and files of all kinds
-//   node test/run.js lease                 the files with this word in their name or in a title
-// Quick tests share a process per folder. Slow ones have a process for each file. Other options go
-// to Node's test runner: --concurrency=1 runs one process at a time.
 import { spawnSync } from 'node:child_process';
 import console from 'node:console';
-import { existsSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
-import { dirname, join, relative, sep } from 'node:path';
+import { dirname, join, relative, resolve, sep } from 'node:path';
 import process from 'node:process';
-import { fileURLToPath, pathToFileURL } from 'node:url';
+import { pathToFileURL } from 'node:url';
+import { parseArgs } from 'node:util';
 import { compiled } from '../scripts/compiled.js';
 import { findEtcd } from '../scripts/etcd.js';
 
-const root = dirname(fileURLToPath(import.meta.url));
-const project = dirname(root);
+const USAGE = `node test/run.js [KIND...] [OPTION...] [FILE_FOLDER_OR_WORD...]
+
+Compiles the tests and runs them with node --test. A path can omit "test/". A word selects the files
+that have it in their path or in a title.
+
+Kinds (default: all):
+  --quick        *.test.ts, as npm test does
+  --slow         *.slow.test.ts, as .ci/run does
+  --nightly      *.nightly.test.ts
+  --clients      test/interop/clients, which downloads and builds other programs
+  --repetition   test/system/repetition, which repeats each call of the library
+
+Options that begin with --test- go to Node.js, such as --test-name-pattern and --test-concurrency.
+In a pipe, only failures, skipped tests and a summary are printed, unless you pass --test-reporter.`;
+
+const KINDS = ['quick', 'slow', 'nightly', 'clients', 'repetition'];
+/** The options of Node.js whose value can be a separate argument. */
+const WITH_VALUE = [
+  'name-pattern',
+  'skip-pattern',
+  'reporter',
+  'reporter-destination',
+  'concurrency',
+  'timeout',
+  'shard',
+];
 /** A process that takes longer fails, so that a test which hangs does not block the others. */
 const PROCESS_TIMEOUT_MS = 480_000;
 /** For the tests outside `.ci/run`. Some need minutes of CPU time, and share it with others. */
 const LONG_TIMEOUT_MS = 3_600_000;
-/** Tests with these words in their paths start first, so that no long one runs alone at the end. */
+/** Tests with these words in their paths start first, so that none runs alone at the end. */
 const LONGEST = [
   'rollback',
   'failing-start',
@@ -36,114 +51,119 @@ const LONGEST = [
   'package',
   'unit/member',
 ];
-const KINDS = ['--quick', '--slow', '--nightly', '--clients', '--repetition'];
 
-const isSlow = (file) => /\.(slow|nightly)\.test\.ts$/.test(file);
-/** The path of a test below this folder, with slashes on all systems. */
-const placeOf = (file) => relative(root, file).replaceAll(sep, '/');
-const isWithin = (place, folderOrFile) => `${place}/`.startsWith(`${folderOrFile}/`);
+const project = dirname(import.meta.dirname);
+/** A path relative to the project, with slashes on all systems. */
+const placeOf = (path) => relative(project, path).replaceAll(sep, '/');
+const allTests = ['test', 'bench']
+  .flatMap((top) =>
+    readdirSync(join(project, top), { recursive: true }).map((file) => join(project, top, file)),
+  )
+  .filter((file) => file.endsWith('.test.ts'))
+  .map(placeOf)
+  .sort();
 
-/** The option that selects a file. */
+function fail(message) {
+  console.error(`${message}; see node test/run.js --help`);
+  process.exit(2);
+}
+
 function kindOf(file) {
-  const place = placeOf(file);
-  if (!isSlow(file)) return '--quick';
-  if (isWithin(place, 'interop/clients')) return '--clients';
-  if (isWithin(place, 'system/repetition')) return '--repetition';
-  return file.endsWith('.nightly.test.ts') ? '--nightly' : '--slow';
+  if (file.startsWith('test/interop/clients/')) return 'clients';
+  if (file.startsWith('test/system/repetition/')) return 'repetition';
+  return /\.(slow|nightly)\.test\.ts$/.exec(file)?.[1] ?? 'quick';
 }
 
-function testsBelow(folder) {
-  return readdirSync(folder, { recursive: true })
-    .map((file) => join(folder, String(file)))
-    .filter((file) => file.endsWith('.test.ts'))
-    .sort();
-}
-
-function testsOf(place) {
-  const path = join(root, place);
-  if (!existsSync(path)) return testsWith(place);
-  return statSync(path).isDirectory() ? testsBelow(path) : [path];
-}
-
-/** A word matches at its beginning: `lock` finds `locks`, and not `clock`. */
-function testsWith(word) {
-  const pattern = new RegExp(`(?<![a-z])${word}`, 'i');
-  return testsBelow(root).filter((file) => {
-    const titles = readFileSync(file, 'utf8').match(/\btest\(\s*['`].*/g) ?? [];
-    return pattern.test([placeOf(file), ...titles].join(' '));
+function testsOf(argument) {
+  const path = [join(import.meta.dirname, argument), resolve(argument)].find(existsSync);
+  const below = path ? allTests.filter((file) => `${file}/`.startsWith(`${placeOf(path)}/`)) : [];
+  if (below.length > 0 || !/^[\w -]+$/.test(argument)) return below;
+  // A word matches at its beginning: `lock` finds `locks`, and not `clock`.
+  const pattern = new RegExp(`(?<![a-z])${argument}`, 'i');
+  return allTests.filter((file) => {
+    const titles = readFileSync(join(project, file), 'utf8').match(/\btest\(\s*['`].*/g) ?? [];
+    return pattern.test([file, ...titles].join(' '));
   });
 }
 
-/** Writes a program for a test process. Node.js starts them in the order of their names. */
-function writeProgram(place, code) {
-  const rank = LONGEST.findIndex((long) => place.includes(long));
-  const order = String(rank < 0 ? LONGEST.length : rank).padStart(2, '0');
-  const program = join(folder, `${order}-${place.replaceAll('/', '-')}.js`);
-  writeFileSync(program, code);
-  return program;
-}
-
-/** A statement that runs a test file, which finds other compiled files beside `argv[1]`. */
-function importOf(file) {
-  const script = join(folder, relative(project, file)).replace(/\.ts$/, '.js');
-  const url = pathToFileURL(script).href;
-  return `process.argv[1] = ${JSON.stringify(script)}; await import(${JSON.stringify(url)});`;
-}
-
-/** Runs files one after the other. Each is a suite, so its hooks concern only its own tests. */
-function runTogether(place, together) {
-  const suites = together.map((file) => {
-    const title = JSON.stringify(placeOf(file));
-    return `describe(${title}, async () => { ${importOf(file)} });\n`;
+/** Each argument must select a test, so that a misspelt name cannot pass. */
+function selectTests(names, kinds) {
+  const selected = names.flatMap((name) => {
+    const found = testsOf(name);
+    if (found.length === 0) fail(`no test matches ${name}`);
+    const wanted = found.filter((file) => kinds.includes(kindOf(file)));
+    if (wanted.length === 0) fail(`${name} has no ${kinds.join(' or ')} test`);
+    return wanted;
   });
-  return writeProgram(place, `import { describe } from 'node:test';\n${suites.join('')}`);
+  return names.length > 0
+    ? [...new Set(selected)]
+    : allTests.filter((file) => kinds.includes(kindOf(file)));
 }
 
-const argv = process.argv.slice(2);
-const words = argv.filter((argument) => !argument.startsWith('--'));
-const places = words.map((word) => word.replaceAll(sep, '/').replace(/^test\//, ''));
-const kinds = argv.filter((option) => KINDS.includes(option));
-const options = argv.filter((option) => option.startsWith('--') && !KINDS.includes(option));
-const files = (places.length > 0 ? places : ['.', '../bench'])
-  .flatMap(testsOf)
-  .filter((file) => kinds.length === 0 || kinds.includes(kindOf(file)));
-if (files.length === 0) {
-  console.error(`no test found in ${places.join(', ')}`);
-  process.exit(1);
+/** Writes a program for each test process, and returns their paths. */
+function writePrograms(folder, files) {
+  const programs = new Map();
+  for (const file of files) {
+    // A test finds other compiled files beside `argv[1]`.
+    const script = join(folder, file).replace(/\.ts$/, '.js');
+    const url = JSON.stringify(pathToFileURL(script));
+    const run = `process.argv[1] = ${JSON.stringify(script)}; await import(${url});`;
+    if (kindOf(file) === 'quick') {
+      // Quick tests share a process per folder. Each file is a suite, which confines its hooks.
+      const [group] = /^\w+\/(unit\/)?[^/]+/.exec(file);
+      const earlier = programs.get(group) ?? "import { describe } from 'node:test';\n";
+      programs.set(group, `${earlier}describe(${JSON.stringify(file)}, async () => { ${run} });\n`);
+    } else {
+      programs.set(file, run);
+    }
+  }
+  return [...programs].map(([place, code]) => {
+    // Node.js starts the programs in the order of their names.
+    const rank = LONGEST.findIndex((word) => place.includes(word));
+    const order = String(rank < 0 ? LONGEST.length : rank).padStart(2, '0');
+    const program = join(folder, `${order}-${place.replaceAll('/', '-')}.js`);
+    writeFileSync(program, code);
+    return program;
+  });
 }
-const folder = await compiled(project);
-const groups = new Map();
-for (const file of files.filter((one) => !isSlow(one))) {
-  const [group] = /^(unit\/)?[^/]+/.exec(placeOf(file));
-  groups.set(group, [...(groups.get(group) ?? []), file]);
+
+const { values, positionals, tokens } = parseArgs({
+  options: Object.fromEntries(WITH_VALUE.map((name) => [`test-${name}`, { type: 'string' }])),
+  strict: false,
+  tokens: true,
+});
+if (values.help) {
+  console.log(USAGE);
+  process.exit();
 }
-const scripts = [
-  ...[...groups].map(([group, together]) => runTogether(group, together)),
-  ...files.filter(isSlow).map((file) => writeProgram(placeOf(file), importOf(file))),
-];
-if (files.some(isSlow) && !findEtcd()) {
+const options = tokens.filter(({ kind, name }) => kind === 'option' && !KINDS.includes(name));
+for (const { name, rawName } of options) {
+  if (!name.startsWith('test-')) fail(`unknown option ${rawName}`);
+}
+const kinds = KINDS.filter((kind) => values[kind]);
+const files = selectTests(positionals, kinds.length > 0 ? kinds : KINDS);
+const areQuick = files.every((file) => kindOf(file) === 'quick');
+const areShort = files.every((file) => ['quick', 'slow'].includes(kindOf(file)));
+if (!areQuick && !findEtcd()) {
   console.log(
-    'etcd 3.7 is not installed, so tests that need it are skipped. `node scripts/etcd.js` builds it.',
+    'etcd 3.7 is not installed, so tests that need it are skipped. ' +
+      '`node scripts/etcd.js` builds it.',
   );
 }
 // Tests wait for the disk. Slow ones spend about half of their time on elections and timeouts.
-const concurrency = availableParallelism() + (files.some(isSlow) ? 2 : 1);
-const areShort = files.every((file) => ['--quick', '--slow'].includes(kindOf(file)));
-const timeoutMs = areShort ? PROCESS_TIMEOUT_MS : LONG_TIMEOUT_MS;
-const flags = [`--concurrency=${concurrency}`, `--timeout=${timeoutMs}`, ...options];
-if (kinds.includes('--clients')) flags.push('--concurrency=1');
+const concurrency = values.clients ? 1 : availableParallelism() + (areQuick ? 1 : 2);
+const flags = [
+  `--test-concurrency=${concurrency}`,
+  `--test-timeout=${areShort ? PROCESS_TIMEOUT_MS : LONG_TIMEOUT_MS}`,
+  ...options.map(({ rawName, value }) => (value === undefined ? rawName : `${rawName}=${value}`)),
+];
+if (!process.stdout.isTTY && !values['test-reporter']) {
+  flags.push(`--test-reporter=${import.meta.resolve('./support/brief-reporter.js')}`);
+}
+const folder = await compiled(project);
 try {
-  const { status } = spawnSync(
-    process.execPath,
-    [
-      '--enable-source-maps',
-      '--test',
-      ...flags.map((flag) => flag.replace('--', '--test-')),
-      ...scripts,
-    ],
-    { stdio: 'inherit' },
-  );
-  process.exitCode = status ?? 1;
+  const args = ['--enable-source-maps', '--test', ...flags, ...writePrograms(folder, files)];
+  process.exitCode = spawnSync(process.execPath, args, { stdio: 'inherit' }).status ?? 1;
 } finally {
   rmSync(folder, { recursive: true });
 }

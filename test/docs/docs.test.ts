@@ -107,7 +107,11 @@ test('the check of numbers finds wrong and unmarked ones', () => {
 
 test('source files that the documentation names exist', () => {
   const missing = pages.flatMap((page) =>
-    [...read(page).matchAll(/`((?:src|test|proto|config|examples|docs|bin|scripts)\/[\w./-]*)`/g)]
+    [
+      ...read(page).matchAll(
+        /`((?:src|test|bench|scripts|proto|config|examples|docs|bin|scripts)\/[\w./-]*)`/g,
+      ),
+    ]
       .map(([, path = '']) => path)
       .filter((path) => !path.startsWith('src/rpc/generated') && !existsSync(join(root, path)))
       .map((path) => `${relative(root, page)}: ${path}`),
@@ -229,7 +233,7 @@ test('sections of the documentation that error messages name exist', () => {
 });
 
 test('pages that code and configuration name exist', () => {
-  const missing = ['src', 'proto', 'config', 'test']
+  const missing = ['src', 'proto', 'config', 'test', 'bench']
     .flatMap((folder) =>
       readdirSync(join(root, folder), { recursive: true, encoding: 'utf8' }).map((name) =>
         join(root, folder, name),

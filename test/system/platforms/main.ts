@@ -105,7 +105,7 @@ async function readmeWorks(t: TestContext, runtime: Runtime): Promise<void> {
     const output = await npm('test', '--', ...part).result();
     // The shell of Wine loses the exit code of npm.
     assert.match(output, /^# fail 0\r?\n# cancelled 0/m);
-    for (const [line] of output.matchAll(/(?<= - ).* # SKIP .*|(?<=^# )pass \d+/gm)) {
+    for (const [line] of output.matchAll(/^skipped: .*|(?<=^# )pass \d+/gm)) {
       t.diagnostic(line);
     }
   });

@@ -303,7 +303,7 @@ test('close() waits for work that loses its lease, and logs that its result is l
 });
 
 for (const error of [undefined, new Error('canceled')]) {
-  test(`a deploy of ten replicas uses no attempt (the work throws ${error ?? 'the reason'})`, async () => {
+  test(`a deploy of ten replicas uses no attempt (the work throws ${error ? 'another error' : 'the reason'})`, async () => {
     const { clock, done, errors, start } = await replicas({ maxAttempts: 2 });
     const work = async ({ signal, attempt }: JobRun) => {
       if (attempt === 11) throw new Error('down');

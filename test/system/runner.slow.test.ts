@@ -1,0 +1,27 @@
+import assert from 'node:assert/strict';
+import { spawnSync } from 'node:child_process';
+import { test } from 'node:test';
+import { PROJECT } from '../support/programs.js';
+
+const FILE = 'test/unit/kv/lease.test.ts';
+
+function runTests(...args: string[]) {
+  const env = { ...process.env, NODE_TEST_CONTEXT: undefined };
+  return spawnSync(process.execPath, ['test/run.js', ...args], {
+    cwd: PROJECT,
+    env,
+    encoding: 'utf8',
+  });
+}
+
+test('the runner fails if one of its arguments is misspelt or selects no test', () => {
+  for (const wrong of ['unit/kv/laese.test.ts', 'zzzz', '--quik', '--nightly']) {
+    assert.equal(runTests(FILE, wrong).status, 2, wrong);
+  }
+});
+
+test('the runner passes --test-name-pattern on, and prints only a summary to a pipe', () => {
+  const { status, stdout } = runTests('--test-name-pattern', 'revok', FILE);
+  assert.equal(status, 0);
+  assert.match(stdout, /^# tests \d+\n# suites \d+\n# pass 1\n/);
+});
