@@ -110,6 +110,7 @@ export class Calls {
   ) {
     this.#timeouts = new Deadlines(clock);
     for (const { channel } of endpoints.all) {
+      if (channel.hasCheapCalls) continue;
       this.#sharedGets.set(channel, new SharedGets(channel, clock, this.#timeouts));
     }
   }
@@ -134,7 +135,7 @@ export class Calls {
       waitForReady = false,
     } = options;
     const bytes = method.request.encode(message);
-    const get = toGet(method, message);
+    const get = this.#sharedGets.size > 0 ? toGet(method, message) : undefined;
     const { all } = this.endpoints;
     const canFailOver = all.length > 1 || (waitForReady && all[0]?.channel.reconnect !== undefined);
     const isLimited = !options.isUrgent && !method.blocking;

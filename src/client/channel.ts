@@ -70,6 +70,8 @@ export interface Channel {
   readonly endpoint: string;
   /** Whether a call can be sent without connecting first. */
   readonly isConnected: boolean;
+  /** True if a call costs so little that gets would be slower if they shared requests. */
+  readonly hasCheapCalls?: boolean;
   /**
    * Connects without sending a request. Rejects with ClientError CLIENT_UNREACHABLE,
    * CLIENT_TIMEOUT or CLIENT_ABORTED.

@@ -11,7 +11,7 @@ import {
   setTimer,
   type SpareLease,
 } from './context.js';
-import { closed, type CoordinationError, hasCode, leaseLost } from './errors.js';
+import { closed, type CoordinationError, leaseLost } from './errors.js';
 
 /**
  * The client considers a lease lost when this fraction of the TTL has passed without a renewal. The
@@ -42,6 +42,8 @@ const RETRY_DELAY_MS = 100;
 /** The timeout for revoking a lease. */
 const REVOKE_TIMEOUT_MS = 2_000;
 const MAX_SPARE_LEASES = 4 * MAX_ACQUISITIONS;
+/** All leases share this reason, because creating an error takes a tenth of a lock's CPU time. */
+const CLOSED = closed('the lease or lock');
 
 /** The default lease TTL for locks, elections, registrations and other recipes. */
 export const DEFAULT_TTL_MS = 10_000;
@@ -170,7 +172,7 @@ export class Lease implements AsyncDisposable {
    */
   throwIfLost(): void {
     const { signal } = this;
-    if (hasCode(signal.reason, 'COORDINATION_CLOSED')) throw leaseLost(signal.reason.message);
+    if (signal.reason === CLOSED) throw leaseLost(`lease ${this.id} is closed`);
     signal.throwIfAborted();
   }
 
@@ -267,7 +269,7 @@ export class Lease implements AsyncDisposable {
     // If the lease was lost, do not wait for the revocation, because the cluster may be
     // unavailable.
     if (wasLost) return;
-    this.#abort(closed(`lease ${this.id}`));
+    this.#abort(CLOSED);
     await deleted;
   }
 

@@ -61,6 +61,7 @@ interface LinkChannelOptions {
  * connection.
  */
 export class LinkChannel implements Channel {
+  readonly hasCheapCalls = true;
   readonly endpoint: string;
   readonly #calls: Deadlines<OpenCall>;
   readonly #closer = new AbortController();

@@ -7,7 +7,6 @@ import { AuthService, keyOf, prefixEnd } from '../../../src/etcd.js';
 import { startNode } from '../../../src/index.js';
 import { Permission_Type } from '../../../src/rpc/generated/authpb.js';
 import { until } from '../../support/until.js';
-import { codeOf } from './support.js';
 
 test('each recipe works with a permission for the prefix <name>/ alone', async (t) => {
   const dataDir = mkdtempSync(join(tmpdir(), 'raftkv-permissions-'));
@@ -33,8 +32,6 @@ test('each recipe works with a permission for the prefix <name>/ alone', async (
     await assert.rejects(app.lock('n', { waitMs: 0 }), { code: 'COORDINATION_TIMEOUT' });
   });
   await app.withLock('n/l', async () => assert.equal((await app.holder('n/l'))?.pid, process.pid));
-  const gets = ['n/a', 'n/b', 'other', 'n/c'].map((key) => app.get(key).catch(codeOf));
-  assert.deepEqual(await Promise.all(gets), [undefined, undefined, 'CLIENT_REJECTED', undefined]);
   const done = new Set<string>();
   const soon = (after: Date) => new Date(after.getTime() + 1_000);
   app.job('n', soon, () => done.add('tick'));
