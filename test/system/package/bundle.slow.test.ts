@@ -29,7 +29,7 @@ startNode({ dataDir: 'data', listenClientUrls: ['http://127.0.0.1:0'] }).then(as
   await node.close();
 });`;
 
-const PASSWORDS = "import './test/package/consumer/passwords.mjs';";
+const PASSWORDS = "import './test/system/package/consumer/passwords.mjs';";
 
 /** Bundles an application into an empty folder. */
 async function bundled(t: TestContext, format: 'cjs' | 'esm', contents: string) {
