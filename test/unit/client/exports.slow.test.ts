@@ -32,7 +32,10 @@ function load(file: string): { readonly text: string; readonly status: number | 
 test('raftkv/client loads no database and no native module, and omits the etcd API', () => {
   const { text, status } = load('src/client.ts');
   assert.equal(status, 0, text);
-  assert.equal(text.trim(), 'ClientError CoordinationError RaftkvError bytes connect json text');
+  assert.equal(
+    text.trim(),
+    'ClientError CoordinationError RaftkvError UnrecoverableError bytes connect json text',
+  );
 });
 
 test('raftkv/etcd loads no database and no native module', () => {

@@ -24,7 +24,7 @@ function aliasOf(dataDir: string): string {
 }
 
 test('a second call returns the same node, also from modules that were evaluated again', async () => {
-  const outfile = join(import.meta.dirname, 'evaluated-again.js');
+  const outfile = join(import.meta.dirname, '../../../src/embed/evaluated-again.js');
   const entryPoints = [join(import.meta.dirname, '../../../src/index.js')];
   await build({
     entryPoints,
