@@ -10,6 +10,8 @@ export class ChannelError extends Error {
   }
 }
 
+export const CANCELLED = new ChannelError(Status.CANCELLED, 'the call was cancelled');
+
 /** Ends a call that can continue on a new connection. The endpoint has not failed. */
 export const MOVED = new ChannelError(Status.UNAVAILABLE, 'the connection was replaced');
 

@@ -4,6 +4,7 @@ import { Deadlines } from '../lib/deadlines.js';
 import { onAbort } from '../lib/on-abort.js';
 import { Status } from '../rpc/status.js';
 import {
+  CANCELLED,
   type ChannelCall,
   ChannelError,
   type ChannelStream,
@@ -26,7 +27,6 @@ const MAX_CALLS = 2 ** 28;
 /** The header `grpc-timeout` has at most eight digits. */
 const MAX_HEADER_TIMEOUT_MS = 99_999_999;
 
-const CANCELLED = new ChannelError(Status.CANCELLED, 'the call was cancelled');
 const TIMED_OUT = new ChannelError(Status.DEADLINE_EXCEEDED, 'the deadline has passed');
 
 const asIs = (bytes: Uint8Array): Buffer => bytes as Buffer;

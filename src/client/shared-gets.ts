@@ -3,10 +3,10 @@ import type { Deadlines } from '../lib/deadlines.js';
 import { onAbort } from '../lib/on-abort.js';
 import { KVService, type RangeRequest, type RangeResponse } from '../rpc/generated/etcdserverpb.js';
 import type { Input } from '../rpc/message.js';
-import { EtcdError, Status } from '../rpc/status.js';
-import { type Channel, type ChannelCall, ChannelError } from './channel.js';
+import { EtcdError } from '../rpc/status.js';
+import { CANCELLED, type Channel, type ChannelCall, ChannelError } from './channel.js';
 
-/** More would save little, and the values can turn out to be large. */
+/** A larger batch saves little, and its response can be very large. */
 const MAX_SHARED_GETS = 32;
 /** A larger response saves little per byte, and would delay its small values. */
 const MAX_SHARED_BYTES = 256 * 1024;
@@ -18,8 +18,6 @@ const WAIT_FRACTION = 1 / 8;
 const MAX_WAIT_MS = 1_000;
 
 const maxWaitMs = (timeoutMs: number) => Math.min(timeoutMs * WAIT_FRACTION, MAX_WAIT_MS);
-
-const CANCELLED = new ChannelError(Status.CANCELLED, 'the call was cancelled');
 
 interface Get {
   readonly call: ChannelCall;
@@ -38,7 +36,7 @@ interface Get {
  * timeout.
  */
 export class SharedGets {
-  /** The gets of this turn of the event loop, grouped by what a request can have only once. */
+  /** The gets of this turn of the event loop, grouped by consistency and call options. */
   readonly #groups = new Map<string, Get[]>();
   #inFlight = 0;
   /** The number of gets per request. It adapts to the sizes of values and to failures. */

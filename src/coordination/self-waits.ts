@@ -8,7 +8,7 @@ import type { Wait } from './wait.js';
 
 /* Keeps the application's work from waiting for its own end. */
 
-/** Not every wait for oneself can be detected, so a wait that may be one is logged at this age. */
+/** Some nested calls cannot be detected, so a wait for local work is logged after this time. */
 const SUSPECT_WAIT_MS = 10_000;
 
 interface Work {
@@ -24,12 +24,12 @@ let lastId = 0;
 /** Registers work that is about to start. The caller must run it with `call`, and call `end`. */
 export function trackWork(name: string, work: Work) {
   const id = ++lastId;
-  const namesakes = running.get(name) ?? new Map<number, Work>();
-  running.set(name, namesakes.set(id, work));
+  const workById = running.get(name) ?? new Map<number, Work>();
+  running.set(name, workById.set(id, work));
   return {
     call: <R>(callback: () => R | Promise<R>) => callMarked(id, callback),
     end: (): void => {
-      if (namesakes.delete(id) && namesakes.size === 0) running.delete(name);
+      if (workById.delete(id) && workById.size === 0) running.delete(name);
     },
   };
 }
@@ -41,11 +41,11 @@ export async function closeFromApplication(context: Context, options?: CloseOpti
   if (options?.force || !(await isAwaitedByOwnWork([context]))) await closed;
 }
 
-/** Whether work that one of these contexts' `closing` waits for is awaiting the caller. */
+/** Whether the caller is awaited by work that belongs to one of these contexts. */
 export async function isAwaitedByOwnWork(contexts: readonly Context[]): Promise<boolean> {
   if (running.size === 0) return false;
   const callers = (await awaitingCallers()).flatMap((id) =>
-    [...running.values()].flatMap((namesakes) => namesakes.get(id) ?? []),
+    [...running.values()].flatMap((workById) => workById.get(id) ?? []),
   );
   const own = contexts.find(({ closing }) => callers.some((one) => closing.covers(one.closing)));
   if (own === undefined) return false;
@@ -68,9 +68,9 @@ export async function unlessNested<T>(
   acquire: () => Promise<T>,
 ): Promise<T> {
   const name = context.prefix + localName;
-  const namesakes = running.get(name);
-  if (namesakes === undefined || wait.isOver) return acquire();
-  const callers = (await awaitingCallers()).flatMap((id) => namesakes.get(id) ?? []);
+  const workById = running.get(name);
+  if (workById === undefined || wait.isOver) return acquire();
+  const callers = (await awaitingCallers()).flatMap((id) => workById.get(id) ?? []);
   // The work may have lost the name, or hold it in another cluster.
   const holder = callers.length > 0 ? await wait.request(findHolder) : undefined;
   if (callers.some(({ token }) => token === holder?.token)) {
@@ -80,9 +80,9 @@ export async function unlessNested<T>(
         'make the call after that work has ended, or use another name',
     );
   }
-  const [id = 0] = namesakes.keys();
+  const [id = 0] = workById.keys();
   const cancelTimer = setTimer(context, SUSPECT_WAIT_MS, () => {
-    const work = namesakes.get(id);
+    const work = workById.get(id);
     if (work === undefined || work.isReported || !context.closing.covers(work.closing)) return;
     work.isReported = true;
     const fields = { holds: name, afterMs: SUSPECT_WAIT_MS };

@@ -262,7 +262,7 @@ export class MemberLink extends EventEmitter<LinkEvents> implements Link {
 
   #fail(thrown: unknown): void {
     if (this.isOver) return;
-    // `close` throws the error of the thread.
+    // Do not emit `failed`, because `close` throws the thread's error.
     if (this.#isFinished) return this.#end(null);
     const err = asError(thrown);
     this.emit('failed', err);

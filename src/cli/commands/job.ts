@@ -83,7 +83,7 @@ const retry = defineCommand({
     'Runs a tick again that a scheduled job has given up, as listed by `job status`. The ' +
     'command does not wait for the tick to run.',
   flags: {
-    force: toggle('accept any past time, such as that of a tick that was skipped or has succeeded'),
+    force: toggle('accept any past time, even if its tick was skipped or has succeeded'),
   },
   examples: ['raftkv job retry invoices 2026-12-24T03:00:00Z'],
   async run({ args: [name = '', time = ''], flags, globals }) {
@@ -95,6 +95,8 @@ const retry = defineCommand({
     await withClient(globals, async (client) => {
       const job = await readJobStatus(client, name);
       if (job === undefined) throw noSuchJob(name);
+      // Do not write in this case, because the tick could succeed first and would then run again.
+      if (hasTick([...job.pending, ...job.running], tick)) return writeTick(globals, tick, false);
       assertRetryable(job, tick, flags.force);
       await addTick(globals, client, name, tick);
     });
@@ -107,10 +109,13 @@ function noSuchJob(name: string): Error {
   return commandError(`there is no job ${name}; \`raftkv job list\` shows the names of all jobs`);
 }
 
+function hasTick(ticks: readonly TickStatus[], tick: Date): boolean {
+  return ticks.some((one) => one.tick.getTime() === tick.getTime());
+}
+
 /** Only the application knows the schedule, so a mistyped time would run as a tick of its own. */
 function assertRetryable(job: JobStatus, tick: Date, isForced: boolean): void {
-  const listed = [...job.failed, ...job.pending, ...job.running];
-  if (listed.some((one) => one.tick.getTime() === tick.getTime())) return;
+  if (hasTick(job.failed, tick)) return;
   if (tick.getTime() >= Math.min(Date.now(), job.nextTick?.getTime() ?? Infinity)) {
     throw commandError(`the job has not reached tick ${tick.toISOString()} yet`);
   }
@@ -125,7 +130,11 @@ async function addTick(globals: Globals, client: ClusterClient, name: string, ti
   const { jobKeys, readState, requestTick } = await loadState();
   const state = await readState({ context: { client }, request: {} }, jobKeys(name));
   if (state.cursor === undefined) throw noSuchJob(name);
-  const { succeeded: added } = await client.txn(requestTick(name, state, tick.getTime()));
+  const { succeeded } = await client.txn(requestTick(name, state, tick.getTime()));
+  await writeTick(globals, tick, succeeded);
+}
+
+async function writeTick(globals: Globals, tick: Date, added: boolean) {
   const outcome = added ? 'is now pending' : 'was already pending or running';
   await writeJobs(globals, { tick, added }, [`tick ${tick.toISOString()} ${outcome}\n`]);
 }

@@ -18,7 +18,7 @@ const MAX_CACHED_TICKS = 16;
  */
 export type Schedule =
   | {
-      /** A cron expression, such as `0 3 * * *`. With six fields, the first one is the second. */
+      /** A cron expression, such as `0 3 * * *`. It can begin with an extra field for seconds. */
       readonly cron: string;
       /** An IANA time zone, such as `Europe/Berlin`. Default: `UTC`, not the host's time zone. */
       readonly timezone?: string | undefined;
@@ -61,7 +61,7 @@ function toFunction(schedule: Schedule): NextTick {
 }
 
 function cronTicks(expression: string, timezone = 'UTC'): NextTick {
-  // croner would take it for a date.
+  // croner would parse a text with a colon as a date.
   if (expression.includes(':')) throw new Error('a cron expression has no colon');
   const { Cron } = loadCroner();
   const cron = new Cron(expression, { timezone });

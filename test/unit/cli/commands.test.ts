@@ -574,6 +574,9 @@ test('job run and job retry', async () => {
   await printed(`job retry retried/j ${tick} --force`);
   await until('it has run again', () => ticks.length === 3);
   assert.deepEqual(ticks, [tick, tick, tick]);
+  await job.close();
+  const pending = (await job.runNow()).toISOString();
+  assert.match(await printed(`job retry retried/j ${pending}`), /was already pending/);
 });
 
 test('a table aligns wide characters', async () => {
