@@ -1,5 +1,6 @@
 import { gunzipSync, inflateSync } from 'node:zlib';
 import { ENDLESS } from '../admission/turn-scheduler.js';
+import { BufferPool } from '../lib/buffer-pool.js';
 import { GrowingBuffer } from '../lib/growing-buffer.js';
 import type { CallStatus } from '../rpc/handlers.js';
 import { Status } from '../rpc/status.js';
@@ -15,6 +16,8 @@ const EMPTY = Buffer.alloc(0);
 const SPARE_BYTES = 1024;
 /** For this many bytes or fewer, copying in a loop is faster than `Buffer.copy`. */
 const MAX_LOOP_BYTES = 64;
+/** A copy keeps its block in memory. The blocks of the shared pool have 64 KiB in Node.js 26. */
+const pool = new BufferPool(8 * 1024, 4 * 1024);
 
 /**
  * Returns a part of `bytes`, normally as a view. It returns a copy instead if a view would retain
@@ -23,7 +26,7 @@ const MAX_LOOP_BYTES = 64;
 export function viewOrCopy(bytes: Buffer, start: number, end: number): Buffer {
   const size = end - start;
   if (bytes.buffer.byteLength <= 2 * size + SPARE_BYTES) return bytes.subarray(start, end);
-  const copy = Buffer.allocUnsafe(size);
+  const copy = pool.allocUnsafe(size);
   if (size > MAX_LOOP_BYTES) bytes.copy(copy, 0, start, end);
   else for (let i = 0; i < size; i++) copy[i] = bytes[start + i] as number;
   return copy;

@@ -1,20 +1,24 @@
-const BLOCK_BYTES = 64 * 1024;
-
 /**
- * Allocates buffers that stay in use after their request has finished, and that are released
- * roughly in the order of their creation. If such a buffer came from Node's shared pool, it would
- * keep a whole block of that pool in memory, including the parts that unrelated requests and
- * responses have used.
+ * Allocates buffers that can stay in use for a long time, and that are released roughly in the
+ * order of their creation. If such a buffer came from Node's shared pool, it would keep a whole
+ * block of that pool in memory, including the parts that unrelated requests and responses have
+ * used.
  */
 export class BufferPool {
   #block = Buffer.alloc(0);
   #usedBytes = 0;
 
+  /** @param maxPooledBytes a larger buffer gets its own memory */
+  constructor(
+    private readonly blockBytes = 64 * 1024,
+    private readonly maxPooledBytes = blockBytes / 8,
+  ) {}
+
   /** The buffer is not initialized. */
   allocUnsafe(size: number): Buffer {
-    if (size > BLOCK_BYTES / 8) return Buffer.allocUnsafeSlow(size);
+    if (size > this.maxPooledBytes) return Buffer.allocUnsafeSlow(size);
     if (this.#usedBytes + size > this.#block.length) {
-      this.#block = Buffer.allocUnsafeSlow(BLOCK_BYTES);
+      this.#block = Buffer.allocUnsafeSlow(this.blockBytes);
       this.#usedBytes = 0;
     }
     const start = this.#usedBytes;

@@ -402,7 +402,7 @@ test('a small request does not keep the whole input buffer in memory', async () 
   for (const stream of [1, 3]) {
     assert.equal((await client.outcome(stream)).body.subarray(5).toString(), 'one');
   }
-  assert.ok(Math.max(...kept) <= Buffer.poolSize, String(kept));
+  assert.ok(Math.max(...kept) <= 8 * 1024, String(kept));
   client.socket.end();
   await server.drain(SERVER_STOPPED);
 });
