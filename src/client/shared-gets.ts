@@ -1,13 +1,12 @@
 import type { Clock } from '../lib/clock.js';
 import type { Deadlines } from '../lib/deadlines.js';
+import { MAX_SHARED_GETS } from '../lib/limits.js';
 import { onAbort } from '../lib/on-abort.js';
 import { KVService, type RangeRequest, type RangeResponse } from '../rpc/generated/etcdserverpb.js';
 import type { Input } from '../rpc/message.js';
 import { EtcdError } from '../rpc/status.js';
 import { CANCELLED, type Channel, type ChannelCall, ChannelError } from './channel.js';
 
-/** A larger batch saves little, and its response can be very large. */
-const MAX_SHARED_GETS = 32;
 /** A larger response saves little per byte, and would delay its small values. */
 const MAX_SHARED_BYTES = 256 * 1024;
 /**

@@ -1,3 +1,4 @@
+import { MAX_SHARED_GETS } from '../lib/limits.js';
 import type {
   DeleteRangeRequest,
   PutRequest,
@@ -53,9 +54,10 @@ export function isReadOnlyTxn(request: TxnRequest): boolean {
   return request.success.every(isRange) && request.failure.every(isRange);
 }
 
-/** Whether a transaction only reads single keys, as the client's shared gets do. */
+/** Whether a transaction only reads a few single keys, as the client's shared gets do. */
 export function isMultiGet({ compare, success, failure }: TxnRequest): boolean {
-  if (compare.length + failure.length > 0 || success.length === 0) return false;
+  if (compare.length + failure.length > 0) return false;
+  if (success.length === 0 || success.length > MAX_SHARED_GETS) return false;
   return success.every(
     ({ request }) => request?.case === 'requestRange' && !request.value.rangeEnd,
   );

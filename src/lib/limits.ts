@@ -91,3 +91,9 @@ export const CACHE_BYTES = 64 * 1024 * 1024;
  * ms per MiB.
  */
 export const MAX_UNFLUSHED_BYTES = 16 * 1024 * 1024;
+
+/**
+ * How many gets a client sends in one transaction. More would save little, and the response could
+ * be very large. A member schedules such a transaction like a get, and a larger one like a list.
+ */
+export const MAX_SHARED_GETS = 32;

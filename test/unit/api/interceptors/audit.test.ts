@@ -210,6 +210,8 @@ test('records shared gets only if they are denied', async () => {
   const gets = api.TxnRequest.encode({ success: [get, get] });
   assert.equal(await record('KV/Txn', gets, withToken('alice')), undefined);
   assert.ok(await record('KV/Txn', gets, withToken('alice'), DENIED));
+  const tooMany = api.TxnRequest.encode({ success: Array.from({ length: 33 }, () => get) });
+  assert.ok(await record('KV/Txn', tooMany, withToken('alice')));
 });
 
 const login = (name: string) => api.AuthenticateRequest.encode({ name });
