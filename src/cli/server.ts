@@ -13,7 +13,7 @@ import { heapLimits } from '../config/heap.js';
 import type { LoadedConfig } from '../config/server-config.js';
 import { toUrls } from '../config/urls.js';
 import { asError, RaftkvError } from '../lib/errors.js';
-import { IS_WINDOWS } from '../lib/files.js';
+import { IS_WINDOWS, isPassingError } from '../lib/files.js';
 import { formatId } from '../lib/ids.js';
 import { STOP_MARGIN_MS } from '../lib/limits.js';
 import type { Logger } from '../lib/logger.js';
@@ -109,7 +109,8 @@ export async function runServer(readFlags: () => serverFlags.FlagTexts): Promise
     // for configuration errors, which explain themselves.
     const isConfiguration = CONFIGURATION_CODES.has(error.code);
     note(`raftkv: ${error.message}${isConfiguration ? '' : ` (${error.code})`}`);
-    return isConfiguration ? BAD_ARGUMENTS : exitCodeFor(error);
+    if (!isConfiguration) return exitCodeFor(error);
+    return isPassingError(error) ? FAILED : BAD_ARGUMENTS;
   }
 }
 

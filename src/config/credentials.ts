@@ -55,7 +55,7 @@ export function readRootPassword(path: string | null): string | null {
 }
 
 export function unreadable(shown: string, thrown: unknown): ConfigError {
-  return new ConfigError(`${shown} ${describeFileError(asError(thrown))}`);
+  return new ConfigError(`${shown} ${describeFileError(asError(thrown))}`, { cause: thrown });
 }
 
 /** Whether `path` is in systemd's credentials directory. See `readablePath`. */

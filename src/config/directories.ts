@@ -1,5 +1,5 @@
 import { accessSync, chmodSync, constants, statSync } from 'node:fs';
-import { makeDirectory, modeOfOthers } from '../lib/files.js';
+import { isPassingError, makeDirectory, modeOfOthers } from '../lib/files.js';
 import { ConfigError } from './errors.js';
 
 /** `--data-dir` and `--wal-dir`. */
@@ -23,13 +23,10 @@ const PROBLEMS: Readonly<Record<string, string>> = {
   EROFS: 'is on a read-only file system; use another directory',
 };
 
-/** These errors are not caused by the configuration, so a restart can help. */
-const PASSING_ERRORS = ['EIO', 'EMFILE', 'ENFILE', 'ENOMEM'];
-
 /**
  * Creates the data directory if necessary, and checks that it is writable.
  *
- * @throws ConfigError, or one of the PASSING_ERRORS
+ * @throws ConfigError, or the original error if a restart can help
  */
 export function prepareDataDir(path: string, option = '--data-dir'): void {
   try {
@@ -37,7 +34,7 @@ export function prepareDataDir(path: string, option = '--data-dir'): void {
     accessSync(path, constants.R_OK | constants.W_OK | constants.X_OK);
   } catch (thrown) {
     const { code = '', message } = thrown as NodeJS.ErrnoException;
-    if (PASSING_ERRORS.includes(code)) throw thrown;
+    if (isPassingError(thrown)) throw thrown;
     throw new ConfigError(`${option} ${path} ${PROBLEMS[code] ?? `cannot be used: ${message}`}`);
   }
 }

@@ -174,3 +174,10 @@ export function readPackageFile(path: string): Buffer {
   // Avoid `new URL`, because webpack would try to bundle every file that the path could name.
   return readFileSync(join(fileURLToPath(import.meta.url), '../../..', path));
 }
+
+/** Whether an error, or its cause, is a failure of the machine that may be over after a restart. */
+export function isPassingError(thrown: unknown): boolean {
+  if (!(thrown instanceof Error)) return false;
+  const { code = '', cause } = thrown as NodeJS.ErrnoException;
+  return ['EIO', 'EMFILE', 'ENFILE', 'ENOMEM'].includes(code) || isPassingError(cause);
+}

@@ -260,7 +260,14 @@ export class KeySpace {
         const location = this.disk.describeLocation(this.#database);
         throw new DamageError(location, 'damage was found in an earlier run', found);
       }
-      const kv = await this.#load();
+      const kv = await this.#load().catch(async (error: unknown) => {
+        if (!isDamage(error)) throw error;
+        // Damage counts only if it is found twice. The lifecycle applies this rule to a start that
+        // fails, but a member with peers starts in spite of a damaged key space.
+        this.logger.warn({ reason: error.message }, 'failed to load the data, trying once more');
+        await this.close();
+        return this.#load();
+      });
       const lacksMembers = kv.members().length === 0 && marker.configuration.voters.length > 0;
       if (kv.appliedIndex < marker.index || lacksMembers) {
         throw new DamageError(

@@ -2,7 +2,7 @@ import { X509Certificate } from 'node:crypto';
 import { mkdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { asError } from '../lib/errors.js';
-import { replaceFile } from '../lib/files.js';
+import { isPassingError, replaceFile } from '../lib/files.js';
 import { TlsFileError } from './certificate-files.js';
 
 /**
@@ -21,8 +21,8 @@ export const CLOCK_TOLERANCE_MS = 5 * 60_000;
  */
 export async function autoTls(directory: string, hosts: readonly string[], validityYears: number) {
   const files = { cert: join(directory, 'cert.pem'), key: join(directory, 'key.pem') };
-  if (await isStillValid(files.cert, files.key)) return files;
   try {
+    if (await isStillValid(files.cert, files.key)) return files;
     const { makeCertificate } = await import('./make-certificate.js');
     const until = new Date();
     const made = makeCertificate({
@@ -45,7 +45,8 @@ async function isStillValid(cert: string, key: string): Promise<boolean> {
   try {
     await readFile(key);
     return Date.parse(new X509Certificate(await readFile(cert)).validTo) > Date.now();
-  } catch {
+  } catch (thrown) {
+    if (isPassingError(thrown)) throw thrown;
     return false;
   }
 }

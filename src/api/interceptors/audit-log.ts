@@ -75,6 +75,7 @@ export class AuditLog {
     } catch (thrown) {
       throw new AuditFileError(
         `${options.path}: ${asError(thrown).message}; set --audit-log to a writable file`,
+        { cause: thrown },
       );
     }
   }

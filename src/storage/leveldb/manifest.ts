@@ -38,9 +38,19 @@ export async function withNewestManifest<T>(location: string, open: () => Promis
       // MANIFEST may be intact, and LevelDB would destroy that MANIFEST if it opened the database
       // with an older one.
       if (errorCode(asError(thrown).cause) !== 'LEVEL_CORRUPTION') break;
+      // LevelDB also reports corruption if it has failed to list the files.
+      if (isComplete(content, names)) break;
     }
   }
   throw failure;
+}
+
+/** Whether a MANIFEST was written completely, and all of its tables exist. */
+function isComplete(manifest: Buffer, names: readonly string[]): boolean {
+  const used = usedFiles(manifest);
+  if (used === null || used.logNumber < 0) return false;
+  const present = new Set(names.map((name) => parseInt(name, 10)));
+  return [...used.tables.keys()].every((number) => present.has(number));
 }
 
 /**

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { cpSync, rmSync } from 'node:fs';
+import { cpSync, mkdirSync, rmSync, symlinkSync } from 'node:fs';
 import { constants } from 'node:os';
 import { join } from 'node:path';
 import { test, type TestContext } from 'node:test';
@@ -107,3 +107,29 @@ for (const error of ['EIO', 'EMFILE'] as const) {
     failEachCall(t, error),
   );
 }
+
+test(
+  'an I/O error in a configured file lets the supervisor restart the member',
+  { skip },
+  async () => {
+    // Reading this file from its beginning always fails with EIO.
+    const unreadable = '/proc/self/mem';
+    const { args, client, dataDir } = await place('configured');
+    mkdirSync(join(dataDir, 'fixtures/client'), { recursive: true });
+    symlinkSync(unreadable, join(dataDir, 'fixtures/client/key.pem'));
+    const withTls = args.map((arg) =>
+      arg.endsWith(`:${client}`) ? arg.replace('http', 'https') : arg,
+    );
+    for (const line of [
+      ['server', `--config-file=${unreadable}`],
+      [...args, `--peer-secret-file=${unreadable}`],
+      [...args, `--initial-root-password-file=${unreadable}`],
+      [...withTls, `--cert-file=${unreadable}`, `--key-file=${unreadable}`],
+      [...withTls, '--auto-tls'],
+    ]) {
+      const member = start(line);
+      await member.said(/EIO/);
+      assert.equal(await member.ended, 1, member.stderr);
+    }
+  },
+);

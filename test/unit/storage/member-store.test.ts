@@ -4,7 +4,7 @@ import { test, type TestContext } from 'node:test';
 import { openMemberDisk } from '../../../src/member/member-disk.js';
 import { writeJsonFile } from '../../../src/storage/checksums.js';
 import type { Disk } from '../../../src/storage/disk.js';
-import { DamageError } from '../../../src/storage/errors.js';
+import { DamageError, UnreadableError } from '../../../src/storage/errors.js';
 import { LevelDisk } from '../../../src/storage/leveldb/level-disk.js';
 import { readMemberMarker, writeMemberMarker } from '../../../src/storage/member-store.js';
 import { flipped, log, MARKER_0, rewrite, temporaryDirectory, temporaryDisk } from './fixtures.js';
@@ -86,6 +86,31 @@ test('never uses or removes the log of another data directory', async (t) => {
   await assert.rejects(open(fresh), /raft contains data/);
   await writeMemberMarker(fresh, { ...IDS, created: false });
   await assert.rejects(open(fresh), /raft contains data/);
+});
+
+/** Lets the call of `disk.open` with this index fail with an I/O error. */
+function failOpen(t: TestContext, disk: Disk, index: number): void {
+  const fail = (name: string) => Promise.reject(new UnreadableError(name, new Error('EIO')));
+  t.mock.method(disk, 'open').mock.mockImplementationOnce(fail, index);
+}
+
+test('does not take a log that it fails to open for an unused one', async (t) => {
+  const { disk, close } = await memberWith(t, 6);
+  await close();
+  await writeMemberMarker(disk, { ...IDS, created: false });
+  failOpen(t, disk, 0);
+  await assert.rejects(open(disk), /EIO/);
+  await assert.rejects(open(disk), /contains data/);
+});
+
+test('a member with peers keeps its key space after one I/O error', async (t) => {
+  const { disk, close } = await memberWith(t, 6);
+  await close();
+  failOpen(t, disk, 1);
+  const member = await open(disk);
+  const { damage, kv } = member.keySpace;
+  await member.close();
+  assert.deepEqual([damage, kv.appliedIndex], [null, 6]);
 });
 
 test('begins again after an interrupted creation', async (t) => {

@@ -58,7 +58,12 @@ async function crashedDatabase(t: TestContext) {
     await assert.rejects(values(), /interrupted/);
     get.mock.restore();
   };
-  return { level, dropAtNextOpen, values, interruptRecovery };
+  /** LevelDB ignores a failure to list the directory, and then misses its tables. */
+  const failNextListing = () =>
+    mock.mockImplementationOnce(() =>
+      Promise.reject(Object.assign(new Error('1 missing files'), { code: 'LEVEL_CORRUPTION' })),
+    );
+  return { level, failNextListing, dropAtNextOpen, values, interruptRecovery };
 }
 
 for (const place of [0, 1]) {
@@ -96,6 +101,17 @@ for (const file of ['log', 'table']) {
     assert.deepEqual(await values(), WRITTEN.with(1, 'third'));
   });
 }
+
+test('a passing error does not bring back a MANIFEST that LevelDB has failed to remove', async (t) => {
+  const { level, failNextListing, values } = await crashedDatabase(t);
+  const name = readFileSync(join(level.location, 'CURRENT'), 'utf8').trim();
+  const outdated = readFileSync(join(level.location, name));
+  await values();
+  writeFileSync(join(level.location, name), outdated);
+  failNextListing();
+  await assert.rejects(values(), /missing files/);
+  assert.deepEqual(await values(), WRITTEN);
+});
 
 test('24. LevelDB recovers the expected batches from a damaged log', async (t) => {
   for (const at of [0, 4, 9_000, 32_768, 32_772, 70_000, 140_000]) {
