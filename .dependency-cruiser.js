@@ -113,7 +113,7 @@ export const MAY_IMPORT = {
 
 /** Packages that only some folders may import. */
 const PACKAGE_USERS = {
-  '@grpc/[^/]+': ['client', 'transport', 'tls', 'rpc', 'api'],
+  '@grpc/[^/]+': ['client', 'tls', 'rpc', 'api'],
   '(classic-)?level': ['storage/leveldb'],
   pino: ['cli', 'api'],
   'prom-client': ['metrics'],

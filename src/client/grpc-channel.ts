@@ -6,7 +6,6 @@ import { isResolving } from '../lib/names.js';
 import { onAbort } from '../lib/on-abort.js';
 import { countLongPauses } from '../lib/pauses.js';
 import { AuthService, MaintenanceService } from '../rpc/generated/etcdserverpb.js';
-import { adaptReceiveWindow } from '../rpc/receive-window.js';
 import { TlsChannelCredentials } from '../tls/channel-credentials.js';
 import {
   type Channel,
@@ -27,6 +26,7 @@ import {
 } from './errors.js';
 import { GrpcConnection } from './grpc-connection.js';
 import { FIRST_ADDRESS, SOCKET_SIGNAL, toGrpcTarget } from './grpc-resolver.js';
+import { adaptReceiveWindow } from './receive-window.js';
 import { createTlsSource, type TlsOptions } from './tls-options.js';
 
 /**

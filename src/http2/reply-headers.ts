@@ -1,4 +1,6 @@
 import { type CallStatus, TOO_MANY_REQUESTS } from '../rpc/handlers.js';
+import { Status } from '../rpc/status.js';
+import type { Head } from './header-blocks.js';
 import {
   DEFAULT_TABLE_BYTES,
   fieldBytes,
@@ -8,6 +10,7 @@ import {
   NOT_INDEXED,
   stringLiteral,
 } from './hpack.js';
+import type { MessageHeaders } from './sender.js';
 
 /**
  * References to the static table. STATUS_200 encodes the whole field `:status: 200`. STATUS_NAME
@@ -64,7 +67,7 @@ const OK_NEWEST = Buffer.from([NEWEST]);
  * on, the headers of such a reply take three bytes and its trailers one byte. The caller must send
  * all returned blocks, in the order in which they were returned.
  */
-export class ReplyHeaders {
+export class ReplyHeaders implements MessageHeaders {
   #tableBytes = DEFAULT_TABLE_BYTES;
   /**
    * Whether the client's dynamic table contains the reply headers (`#hasHeaders`) and the trailer
@@ -160,4 +163,40 @@ function percentEncoded(message: string): string {
       /[^ -$&-~]/g,
       (byte) => `%${byte.charCodeAt(0).toString(16).toUpperCase().padStart(2, '0')}`,
     );
+}
+
+/** The headers or the trailers of a reply, as a client reads them. */
+export class ReplyHead implements Head {
+  readonly bytes: number;
+  /** The value of `:status`. It is null in trailers, which do not have this field. */
+  readonly httpStatus: string | null;
+  /** How the call ended. Null in the initial headers, which are followed by messages. */
+  readonly status: CallStatus | null;
+
+  /** @param fields a list of alternating header names and values */
+  constructor(fields: readonly string[]) {
+    const values = new Map<string, string>();
+    let bytes = 0;
+    for (let i = 0; i < fields.length; i += 2) {
+      const [name = '', value = ''] = fields.slice(i, i + 2);
+      bytes += fieldBytes(name, value);
+      if (!values.has(name)) values.set(name, value);
+    }
+    this.bytes = bytes;
+    this.httpStatus = values.get(':status') ?? null;
+    const code = values.get(STATUS_FIELD);
+    const message = percentDecoded(values.get(MESSAGE_FIELD) ?? '');
+    this.status =
+      code === undefined
+        ? null
+        : { code: (/^\d{1,2}$/.test(code) ? Number(code) : Status.UNKNOWN) as Status, message };
+  }
+}
+
+function percentDecoded(message: string): string {
+  try {
+    return decodeURIComponent(message);
+  } catch {
+    return message;
+  }
 }

@@ -1,5 +1,5 @@
 import type { Head } from './header-blocks.js';
-import { fieldBytes } from './hpack.js';
+import { fieldBytes, literalField, NOT_INDEXED, stringLiteral } from './hpack.js';
 
 /** Connection-specific headers, which HTTP/2 forbids (RFC 9113, 8.2.2). */
 const CONNECTION_FIELDS: ReadonlySet<string> = new Set([
@@ -133,4 +133,45 @@ export class RequestHead implements Head {
 function parseTimeout(value: string): number {
   const [, digits, unit = ''] = TIMEOUT.exec(value) ?? [];
   return Number(digits) * (MS_PER_UNIT[unit] ?? NaN);
+}
+
+/** The header values that are the same for all calls of a client. */
+export interface CallerHeaders {
+  /** The host and port of the server. */
+  readonly authority: string;
+  readonly isSecure: boolean;
+}
+
+/**
+ * References to entries of HPACK's static table. The first three each stand for a whole header. The
+ * last two stand only for a header name, and must be followed by a literal value.
+ */
+const METHOD_POST = 0x83;
+const SCHEME_HTTP = 0x86;
+const SCHEME_HTTPS = 0x87;
+const AUTHORITY_NAME = 0x01;
+const PATH_NAME = 0x04;
+
+/**
+ * Encodes the headers of a call without using HPACK's dynamic table. The table would save little,
+ * because members rarely open new calls. They send their frequent messages over a long-lived
+ * stream.
+ *
+ * @param timeoutMs Infinity if the call has no deadline
+ */
+export function requestHeaders(path: string, caller: CallerHeaders, timeoutMs: number): Buffer {
+  const fields: (readonly [name: string, value: string])[] = [
+    ['content-type', 'application/grpc'],
+    ['te', 'trailers'],
+  ];
+  if (timeoutMs !== Infinity) {
+    fields.push(['grpc-timeout', `${Math.max(1, Math.ceil(timeoutMs))}m`]);
+  }
+  return Buffer.concat([
+    Buffer.from([METHOD_POST, caller.isSecure ? SCHEME_HTTPS : SCHEME_HTTP, PATH_NAME]),
+    stringLiteral(path),
+    Buffer.from([AUTHORITY_NAME]),
+    stringLiteral(caller.authority),
+    ...fields.map(([name, value]) => literalField(NOT_INDEXED, name, value)),
+  ]);
 }

@@ -13,7 +13,6 @@ import {
 } from './frames.js';
 import { MESSAGE_PREFIX_BYTES } from './incoming-messages.js';
 import type { Output } from './output.js';
-import type { ReplyHeaders } from './reply-headers.js';
 
 /**
  * How much one call may send before the next call gets its turn. This is less than a client's usual
@@ -32,6 +31,24 @@ export interface SendingCall {
 }
 
 /**
+ * Encodes the header blocks that are sent before and after the messages of a call. Each block is
+ * sent immediately, so blocks go out in the order in which they are encoded.
+ */
+export interface MessageHeaders {
+  /** The block to send before the first message. */
+  headers(streamId: number): Buffer;
+  /**
+   * Returns the block to send after the last message. A client returns null, because a request ends
+   * with an empty DATA frame instead of trailers.
+   *
+   * @param status null means success
+   */
+  trailers(status: CallStatus | null): Buffer | null;
+  /** The block to send when the call ends without any messages. */
+  trailersOnly(status: CallStatus | null): Buffer | null;
+}
+
+/**
  * Sends the messages of one connection, as far as HTTP/2 flow control and the socket permit. Queues
  * the rest.
  */
@@ -43,7 +60,7 @@ export class Sender {
   /** Queued bytes of unary calls. */
   queuedReplyBytes = 0;
   readonly #output: Output;
-  readonly #headers: ReplyHeaders;
+  readonly #headers: MessageHeaders;
   readonly #owner: { readonly memory: ConnectionMemory } | null;
   /** The flow control window of the connection. */
   #window = DEFAULT_WINDOW;
@@ -58,7 +75,7 @@ export class Sender {
   /** @param owner the connection whose memory budget is charged for queued messages */
   constructor(
     output: Output,
-    headers: ReplyHeaders,
+    headers: MessageHeaders,
     owner: { readonly memory: ConnectionMemory } | null = null,
   ) {
     this.#output = output;
@@ -175,7 +192,7 @@ export class Sender {
         if (hasWritten) call.onFlushed();
         return;
       }
-      this.#begin(call);
+      this.begin(call);
       const block = this.#output.header(FrameType.DATA, 0, id, size);
       outgoing.take(size, block.bytes, block.free);
       block.free += size;
@@ -198,7 +215,7 @@ export class Sender {
   }
 
   #writeMessage(call: SendingCall, message: Uint8Array, size: number): void {
-    this.#begin(call);
+    this.begin(call);
     const block = this.#output.header(FrameType.DATA, 0, call.id, size);
     const { bytes } = block;
     let at = block.free;
@@ -212,11 +229,19 @@ export class Sender {
     this.#consumeWindow(call.outgoing, size);
   }
 
-  /** Writes the headers, unless they were already written. */
-  #begin(call: SendingCall): void {
+  /**
+   * Writes the headers, unless they were already written. A client calls this as soon as it opens a
+   * call, because HTTP/2 requires streams to be opened in the order of their ids.
+   */
+  begin(call: SendingCall): void {
     if (call.outgoing.hasSentHeaders) return;
     call.outgoing.hasSentHeaders = true;
-    this.#output.frame(FrameType.HEADERS, Flag.END_HEADERS, call.id, this.#headers.headers());
+    this.#output.frame(
+      FrameType.HEADERS,
+      Flag.END_HEADERS,
+      call.id,
+      this.#headers.headers(call.id),
+    );
   }
 
   #writeTrailers(call: SendingCall, status: CallStatus | null): void {
@@ -225,7 +250,11 @@ export class Sender {
       ? headers.trailers(status)
       : headers.trailersOnly(status);
     this.sentFrames++;
-    this.#output.frame(FrameType.HEADERS, Flag.END_HEADERS | Flag.END_STREAM, call.id, block);
+    if (block) {
+      this.#output.frame(FrameType.HEADERS, Flag.END_HEADERS | Flag.END_STREAM, call.id, block);
+    } else {
+      this.#output.header(FrameType.DATA, Flag.END_STREAM, call.id, 0);
+    }
     call.onFinished();
   }
 

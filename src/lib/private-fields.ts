@@ -8,7 +8,6 @@
  *   grpc-js credentials.
  * - client/grpc-channel.ts reads the reason for a failed connection from a grpc-js error message.
  * - client/grpc-resolver.ts implements the experimental resolver interface of grpc-js.
- * - transport/connection.ts gives grpc-js a connected socket, and adjusts its HTTP/2 stream.
  * - tls/listeners.ts puts bytes back into a socket, and expects the TLS layer to read them.
  * - tls/listeners.ts and tls/client-handshake.ts depend on the text of OpenSSL's error reasons.
  * - cli/server.ts sets V8 flags.

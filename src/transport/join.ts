@@ -1,13 +1,13 @@
+import { CallError, GrpcClient } from '../http2/client.js';
 import { asError } from '../lib/errors.js';
-import { within } from '../net/within.js';
+import { MAX_MESSAGE_BYTES } from '../lib/limits.js';
+import { onAbort } from '../lib/on-abort.js';
 import { type AdmitArgs, JoinService, Replica } from '../rpc/generated/raftkv.join.js';
 import { type ClusterDescription, RaftService } from '../rpc/generated/raftkv.raft.js';
 import type { Input } from '../rpc/message.js';
 import type { Method } from '../rpc/service.js';
 import { ProtocolText, Status } from '../rpc/status.js';
-import { CallError, loadGrpc, PeerConnection } from './connection.js';
-import type { PeerSecurity } from './dial.js';
-import { afterDelivery } from './link.js';
+import { dial, type PeerSecurity } from './dial.js';
 
 /*
  * The calls that a process makes without identifying itself as a member (proto/join.proto). Each
@@ -94,20 +94,15 @@ async function callOnce<Request, Response>(
   { path, request, response }: Method<Request, Response>,
   args: Input<Request>,
 ): Promise<Response> {
-  // The time to load the library must not count as the time that the peer takes.
-  await loadGrpc();
-  const closing = new AbortController();
-  const replied = PeerConnection.open(url, security, closing.signal).then((connection) =>
-    connection.call(path, request.encode(args)),
-  );
+  const client = new GrpcClient({
+    dial: (closing) => dial(url, security, closing),
+    maxMessageBytes: MAX_MESSAGE_BYTES,
+  });
+  const removeListener = signal && onAbort(signal, () => client.close());
   try {
-    // If this process was suspended or busy, the reply may be in the socket when the time is up.
-    const reply =
-      (await within(timeoutMs, replied, signal)) ??
-      (signal?.aborted ? null : await Promise.race([replied, afterDelivery()]));
-    if (reply) return response.decode(reply);
-    throw new Error(signal?.aborted ? 'closed by this member' : 'no response in time');
+    return response.decode(await client.call(path, request.encode(args), timeoutMs));
   } finally {
-    closing.abort();
+    removeListener?.();
+    client.close();
   }
 }

@@ -1,19 +1,20 @@
+import { GrpcClient } from '../http2/client.js';
 import { backoffMs } from '../lib/backoff.js';
 import { SystemClock } from '../lib/clock.js';
 import { Condition } from '../lib/condition.js';
 import { asError } from '../lib/errors.js';
 import { formatId } from '../lib/ids.js';
+import { MAX_MESSAGE_BYTES } from '../lib/limits.js';
 import { LimitedLog, type Logger, RoutineWarning } from '../lib/logger.js';
 import { VERSION } from '../lib/version.js';
 import { within } from '../net/within.js';
 import type { MemberId } from '../raft/messages.js';
 import { type Introduction, type PeerMessage, RaftService } from '../rpc/generated/raftkv.raft.js';
+import type { CallStatus } from '../rpc/handlers.js';
 import { Status } from '../rpc/status.js';
 import { MalformedMessageError } from '../rpc/wire.js';
-import { PeerConnection } from './connection.js';
-import { type PeerSecurity, PortClosedError, RejectedError } from './dial.js';
+import { dial, type PeerSecurity, PortClosedError, RejectedError } from './dial.js';
 import type { Handshake } from './handshake.js';
-import { KEEPALIVE_MS } from './link.js';
 import {
   type Args,
   claimedSender,
@@ -34,6 +35,11 @@ const BACKOFF = { firstMs: 50, maxMs: 1_000 };
  * about one second.
  */
 const QUIET_FAILURES = 4;
+/**
+ * The interval between keepalive pings. It is short enough to detect a dead connection within four
+ * seconds, for example when the peer's machine has lost power.
+ */
+const KEEPALIVE_MS = 2_000;
 /** After a graceful shutdown, a peer may be absent for this long before a warning is logged. */
 const RESTART_MS = 60_000;
 
@@ -291,21 +297,29 @@ export class Peer {
   /** Resolves when the connection has closed. Rejects if it could not be established. */
   async #connect(line: Line, url: string): Promise<void> {
     const { id, options } = this;
-    const connection = await PeerConnection.open(url, options, this.#closing.signal);
+    const dialed = await dial(url, options, this.#closing.signal);
     this.#closedUrls.clear();
-    let wasOpen = false;
-    const call = connection.stream(RaftService.Stream.path, (bytes) => stream.onMessage(bytes));
-    const stream: PeerStream = new PeerStream(call, (introduction) => {
-      const refusal = options.handshake.checkAnswer(introduction);
-      if (refusal) return stream.close(refusal);
-      wasOpen = true;
-      line.isConnecting = false;
-      line.own = stream;
-      this.#begin(stream, introduction);
+    const client = new GrpcClient({
+      dial: () => Promise.resolve(dialed),
+      keepaliveMs: KEEPALIVE_MS,
+      maxMessageBytes: MAX_MESSAGE_BYTES,
     });
-    stream.introduce(options.handshake.introduce(id, line.isForEntries));
-    const status = await connection.ended;
-    stream.onEnd(status.message);
+    let wasOpen = false;
+    const status = await new Promise<CallStatus>((onEnd) => {
+      const onMessage = (bytes: Buffer): void => stream.onMessage(bytes);
+      const call = client.stream(RaftService.Stream.path, { onMessage, onEnd });
+      const stream = new PeerStream(call, (introduction) => {
+        const refusal = options.handshake.checkAnswer(introduction);
+        if (refusal) return stream.close(refusal);
+        wasOpen = true;
+        line.isConnecting = false;
+        line.own = stream;
+        this.#begin(stream, introduction);
+      });
+      stream.introduce(options.handshake.introduce(id, line.isForEntries));
+    });
+    line.own?.onEnd(status.message);
+    client.close();
     if (wasOpen) return;
     options.handshake.onRefused(id, status.message);
     throw new RejectedError(status.message);

@@ -73,7 +73,7 @@ export interface PeerServer {
 const WINDOW_BYTES = 4 * 1024 * 1024;
 /**
  * How long a connection may be silent before the server pings it. The member that opened the
- * connection sends its own pings, at a shorter interval (see link.ts).
+ * connection sends its own pings, at a shorter interval (see peer.ts).
  */
 const KEEPALIVE_MS = 10_000;
 /**

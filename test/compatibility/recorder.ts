@@ -1,7 +1,7 @@
 import { mock } from 'node:test';
+import { GrpcClient } from '../../src/http2/client.js';
 import { PeerRequest } from '../../src/rpc/generated/raftkv.raft.js';
 import { EMPTY } from '../../src/rpc/message.js';
-import { PeerConnection } from '../../src/transport/connection.js';
 import { decodeMessage } from '../../src/transport/messages.js';
 import { PeerStream } from '../../src/transport/stream.js';
 import { allCommandKinds, allMessageKinds, isReplayed, kindsOf, type Recorded } from './wire.js';
@@ -20,15 +20,15 @@ export function startRecording(): void {
     received.push({ to, bytes: Buffer.from(bytes) });
     receive.call(this, bytes);
   });
-  const call = Reflect.get(PeerConnection.prototype, 'call');
-  async function record(this: PeerConnection, path: string, request: Uint8Array) {
-    const response = await call.call(this, path, request);
+  const call = Reflect.get(GrpcClient.prototype, 'call');
+  async function record(this: GrpcClient, path: string, request: Uint8Array, timeoutMs: number) {
+    const response = await call.call(this, path, request, timeoutMs);
     for (const [direction, bytes] of Object.entries({ request, response })) {
       calls.push({ receiver: '-', kinds: [`${path}:${direction}`], bytes: Buffer.from(bytes) });
     }
     return response;
   }
-  mock.method(PeerConnection.prototype, 'call', record);
+  mock.method(GrpcClient.prototype, 'call', record);
 }
 
 /**

@@ -81,7 +81,7 @@ export class PeersTarget {
 
   /** Sends several messages on one stream, which ends with the first malformed one. */
   async #stream({ member, url }: Started, random: SeededRandom): Promise<void> {
-    const peer = await RawPeer.open(url, HOSTILE);
+    const peer = new RawPeer(url, HOSTILE);
     const responses = random.fork(`responses ${random.word()}`);
     let responsesLeft = 20;
     peer.onRequest = (request) => {

@@ -13,8 +13,8 @@ import {
 } from '../../../src/http2/frames.js';
 import { IncomingFrames } from '../../../src/http2/incoming-frames.js';
 import { ControlFrames, Output, OutputPool } from '../../../src/http2/output.js';
+import { ReplyHead } from '../../../src/http2/reply-headers.js';
 import { HeaderEncoder, type Metadata } from './hpack.js';
-import { ReplyHead } from './reply-head.js';
 
 export type { Metadata };
 

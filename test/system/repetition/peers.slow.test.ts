@@ -1,4 +1,4 @@
-// Node.js can crash with SIGSEGV if a socket closes beneath `node:http2` at the wrong moment.
+// A connection that ends at any moment must neither crash the process nor leave memory behind.
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';

@@ -1,11 +1,12 @@
+import { GrpcClient } from '../../../src/http2/client.js';
+import { MAX_MESSAGE_BYTES } from '../../../src/lib/limits.js';
 import { Member } from '../../../src/member/member.js';
 import { PeerMessage, RaftService } from '../../../src/rpc/generated/raftkv.raft.js';
 import type { CallStatus } from '../../../src/rpc/handlers.js';
 import { createTransport } from '../../../src/testing/simulation/network.js';
-import { PeerConnection } from '../../../src/transport/connection.js';
+import { dial } from '../../../src/transport/dial.js';
 import { encodeArgs, type RpcName, type Rpcs } from '../../../src/transport/messages.js';
 import { startPeerServer } from '../../../src/transport/server.js';
-import type { MessageStream } from '../../../src/transport/stream.js';
 import { GrpcTransport } from '../../../src/transport/transport.js';
 import { until } from '../../support/until.js';
 import { type LogLine, recordingLogger } from '../lib/recording-logger.js';
@@ -26,26 +27,30 @@ export class RawPeer {
   readonly ended: Promise<CallStatus>;
   /** Called with each request of the member. */
   onRequest: (message: PeerMessage) => void = () => {};
-  readonly #call: MessageStream;
+  readonly #call: ReturnType<GrpcClient['stream']>;
   /** By the number of the request. The introduction has 0. */
   readonly #waiting = new Map<number, (message: PeerMessage) => void>();
   #lastNumber = 0;
 
-  static async open(url: string, id: bigint): Promise<RawPeer> {
-    return new RawPeer(await PeerConnection.open(url, {}, new AbortController().signal), id);
-  }
-
-  private constructor(
-    connection: PeerConnection,
+  constructor(
+    url: string,
     readonly id: bigint,
   ) {
-    this.ended = connection.ended.then((status) => (this.status = status));
+    const client = new GrpcClient({
+      dial: (signal) => dial(url, {}, signal),
+      maxMessageBytes: MAX_MESSAGE_BYTES,
+    });
+    let onEnd!: (status: CallStatus) => void;
+    this.ended = new Promise<CallStatus>((resolve) => (onEnd = resolve)).then((status) => {
+      client.close();
+      return (this.status = status);
+    });
     const onMessage = (bytes: Buffer): void => {
       const message = PeerMessage.decode(bytes);
       if (message.request) this.onRequest(message);
       else this.#waiting.get(message.number)?.(message);
     };
-    this.#call = connection.stream(RaftService.Stream.path, onMessage);
+    this.#call = client.stream(RaftService.Stream.path, { onMessage, onEnd });
   }
 
   async introduce(isForEntries = false): Promise<this> {
@@ -105,6 +110,6 @@ export async function startBehindPeerPort(t: Cleanup, role: 'leader' | 'follower
   }
   const url = server.addresses[0] as string;
   const connect = (id: bigint, isForEntries = false) =>
-    RawPeer.open(url, id).then((peer) => peer.introduce(isForEntries));
+    new RawPeer(url, id).introduce(isForEntries);
   return { ...started, home, lines, url, connect };
 }

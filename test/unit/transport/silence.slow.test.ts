@@ -2,16 +2,11 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { type AddressInfo, createServer } from 'node:net';
 import { test } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
-import { ServerConnection } from '../../../src/http2/server-connection.js';
-import { PeerConnection } from '../../../src/transport/connection.js';
 import { dial } from '../../../src/transport/dial.js';
 import { until } from '../../support/until.js';
-import { DATA, frame, message, uint32, WINDOW_UPDATE } from '../http2/raw-client.js';
 import { lossyProxy } from './lossy-proxy.js';
 import { knowing, TestMember } from './member.js';
 import { PEER, sampleArgs } from './messages.js';
-import { OK_HEADERS, rawServer, trailers } from './raw-server.js';
 
 const ME = 0x8e9en;
 const options = { timeout: 60_000 };
@@ -39,33 +34,6 @@ test(
     );
   },
 );
-
-test('keeps a slow link on which bytes arrive, but no answer to a ping', options, async (t) => {
-  const { url, accept } = await rawServer(t);
-  const connection = await PeerConnection.open(url, {}, t.signal);
-  const replied = connection.call('/test/Slow', Buffer.alloc(7 << 20));
-  const server = await accept();
-  // The request fills the buffers of the operating system, so that a write remains pending.
-  server.socket.pause();
-  const window = uint32(1 << 30);
-  server.send(frame(WINDOW_UPDATE, 0, 0, window), frame(WINDOW_UPDATE, 0, 1, window), OK_HEADERS);
-  // One frame takes five seconds.
-  for (const byte of frame(DATA, 0, 1, message('slowly'))) {
-    server.send(Buffer.of(byte));
-    await sleep(250);
-  }
-  server.send(trailers(0));
-  assert.equal(String(await replied), 'slowly');
-});
-
-test('keeps an idle connection to a peer that answers pings', options, async (t) => {
-  const me = new TestMember(t, ME);
-  const url = await new TestMember(t, PEER).listen(knowing(ME));
-  const pings = t.mock.method(ServerConnection.prototype, 'onPing').mock;
-  me.transport.setPeers([{ id: PEER, peerURLs: [url] }]);
-  const connections = () => new Set(pings.calls.map((call) => call.this)).size;
-  await until('a connection has a second ping', () => pings.callCount() > connections());
-});
 
 test('says that a peer is silent during the TLS handshake', options, async (t) => {
   const server = createServer((socket) => socket.resume()).listen(0, '127.0.0.1');

@@ -45,11 +45,6 @@ export function adaptReceiveWindow(channel: ChannelInterface): void {
   const session = picker?.subchannel?.getRealSubchannel().transport?.session;
   if (session === undefined || session.destroyed || adapted.has(session)) return;
   adapted.add(session);
-  adaptSessionWindow(session);
-}
-
-/** Must be called once for a session, before its first call. */
-export function adaptSessionWindow(session: ClientHttp2Session): void {
   // Bun and Deno have their own implementations of HTTP/2, and keep their default windows.
   if ('bun' in process.versions || 'deno' in process.versions) return;
   // All calls share the link, so only the window of the connection limits them.
