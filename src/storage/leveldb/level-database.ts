@@ -154,15 +154,16 @@ export class LevelDatabase implements Database {
    *
    * The estimate includes room for a second merge. LevelDB normally removes a merge's old files
    * when the new ones are complete. If a read is running at that moment, the old files stay until
-   * the end of the next merge.
+   * the end of the next merge. Both can be merges of level 0.
    */
   bytesToCompact(): number {
     const { level } = this;
-    let topBytes = Number(level.getProperty('leveldb.approximate-memory-usage'));
+    const bufferBytes = Number(level.getProperty('leveldb.approximate-memory-usage'));
+    let topBytes = 0;
     for (const [, mib] of level.getProperty('leveldb.stats').matchAll(TOP_LEVELS)) {
       topBytes += Number(mib) * MIB;
     }
-    return Math.max(topBytes, MERGE_BYTES) + MERGE_BYTES;
+    return Math.max(topBytes, MERGE_BYTES) + Math.max(topBytes + bufferBytes, MERGE_BYTES);
   }
 
   async #compactRange(first: Buffer, last: Buffer): Promise<void> {
