@@ -54,6 +54,7 @@ function replacements() {
     ],
     'docs/how-to/kubeadm.md': [
       ['Build the image ... can reach.', `Check that the nodes can pull \`${image}\`.`],
+      [', and set `image` in it', ''],
     ],
     'docs/how-to/kubernetes.md': [
       ['in `config/helm`', `\`${chart}\``],
@@ -66,6 +67,11 @@ function replacements() {
     'docs/reference/command-line.md': [
       ['In a Git checkout, run `bin/raftkv`', 'With the npm package, run `npx raftkv`'],
     ],
+    'config/kubernetes/kubeadm/etcd+json.yaml': [
+      ['Set `image` to ... container # runs', 'The container runs'],
+      ['raftkv:latest', image],
+    ],
+    'config/kubernetes/static-pod.yaml': [['raftkv:latest', image]],
     'examples/counter.ts': [['npm start', 'npx raftkv dev']],
   };
 }

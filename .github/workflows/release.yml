@@ -89,6 +89,7 @@ jobs:
     environment: npm
     permissions:
       contents: read
+      packages: read
       id-token: write # for npm's provenance and trusted publishing
     steps:
       - uses: actions/checkout@v4
@@ -103,6 +104,10 @@ jobs:
           pattern: release-*
           merge-multiple: true
           path: release
+      - name: Check that the image registry accepts this workflow
+        env:
+          TOKEN: ${{ github.token }}
+        run: docker login "${IMAGE_REGISTRY%%/*}" -u "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
       - run: npm install --global --ignore-scripts "$NPM"
       - run: scripts/release stage
         env:
@@ -116,6 +121,8 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     environment: release
+    outputs:
+      is-current: ${{ steps.announce.outputs.is-current }}
     permissions:
       contents: write # for the release
       packages: write # for the image and the chart
@@ -136,12 +143,14 @@ jobs:
           docker login "$host" --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
           helm registry login "$host" --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
       - run: scripts/release publish
-      - run: scripts/release announce
+      - id: announce
+        run: scripts/release announce
         env:
           GH_TOKEN: ${{ github.token }}
 
   deploy-site:
     needs: publish
+    if: needs.publish.outputs.is-current == 'true'
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     environment:

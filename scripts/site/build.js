@@ -34,7 +34,10 @@ function markdownOf(path) {
     const link = (file) => `- [${file}](${posix.relative(posix.dirname(path), file)})\n`;
     return head + files.map(link).join('');
   }
-  return `${head}<<< ${join(ROOT, path)}{${extname(path).slice(1) || 'txt'}}\n`;
+  const listing = join(SITE, 'dist/listings', path);
+  mkdirSync(dirname(listing), { recursive: true });
+  writeFileSync(listing, readPage(path));
+  return `${head}<<< ${listing}{${extname(path).slice(1) || 'txt'}}\n`;
 }
 
 rmSync(join(SITE, 'dist'), { recursive: true, force: true });

@@ -440,9 +440,9 @@ test('the published pages say how to get the package, the image and the chart', 
   assert.ok(readme.includes(`\`localhost/owner/raftkv:${manifest.version}\``));
   assert.ok(readme.includes('`oci://localhost/owner/charts/raftkv`'));
   const needsClone =
-    /no publi\w+ (package|image)|npm pack\b|\$ (bin\/raftkv|npm start)|raftkv config\/helm/;
+    /no publi\w+ (package|image)|npm pack\b|\$ (bin\/raftkv|npm start)|raftkv( config\/helm|:latest)/;
   const outdated = readdirSync(installed, { recursive: true, encoding: 'utf8' }).filter(
-    (file) => file.endsWith('.md') && needsClone.test(read(file)),
+    (file) => /\.(md|yaml)$/.test(file) && needsClone.test(read(file)),
   );
   assert.deepEqual(outdated, [], 'add the passage to scripts/published-pages.js');
 });
