@@ -43,7 +43,8 @@ const days = parsed(
 function checkName(name: string): string {
   if (/^\w[\w.@-]{0,63}$/.test(name) && !/^ca\.(crt|key)$/.test(name)) return name;
   throw badArguments(
-    `expected a name of at most 64 characters (letters, digits and . _ - @), found "${name}". ` +
+    `expected a name of at most 64 characters (ASCII letters, digits and . _ - @), ` +
+      `found "${name}". ` +
       'A name must begin with a letter, a digit or _, and cannot be ca.crt or ca.key',
   );
 }
