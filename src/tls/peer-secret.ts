@@ -1,5 +1,6 @@
 import type { Socket } from 'node:net';
 import type { Logger } from '../lib/logger.js';
+import { wrappedSocket } from '../lib/private-fields.js';
 import { read, send, withinTime } from '../net/handshake.js';
 import {
   CLOSED_AT_ONCE,
@@ -108,11 +109,23 @@ export class PeerSecret {
    * secrets.
    */
   watch(stream: Socket, { secret }: SecretKey): Socket {
+    closeInnermostFirst(stream);
     this.#open.add(stream, (keys) =>
       keys.some((key) => key.secret === secret) ? null : 'its secret was removed',
     );
     return stream;
   }
+}
+
+/**
+ * With an https URL, `stream` is TLS inside TLS. If the TCP socket is destroyed, Node.js closes the
+ * outer layer first, and `stream` then never emits `close`. Its requests would wait forever.
+ */
+function closeInnermostFirst(stream: Socket): void {
+  const outer = wrappedSocket(stream);
+  const tcp = outer && wrappedSocket(outer);
+  const destroy = () => stream.destroy();
+  tcp?.prependListener('error', destroy).prependListener('close', destroy);
 }
 
 /** Sends the greeting and reads the answer. */
