@@ -169,7 +169,7 @@ export class RaftStoreOnDisk implements RaftStore {
     const database = await disk
       .open(FIRST_RAFT_DATABASE, { create: false })
       .catch((error: unknown) => {
-        // An interrupted creation leaves a damaged database. Other errors say nothing about its use.
+        // An interrupted creation leaves a damaged database. Other errors prove nothing.
         if (error instanceof DamageError && !(error instanceof UnreadableError)) return null;
         throw error;
       });

@@ -95,8 +95,8 @@ function failOpen(t: TestContext, disk: Disk, index: number): void {
 }
 
 test('does not take a log that it fails to open for an unused one', async (t) => {
-  const { disk, close } = await memberWith(t, 6);
-  await close();
+  const { disk, ...running } = await memberWith(t, 6);
+  await running.close();
   await writeMemberMarker(disk, { ...IDS, created: false });
   failOpen(t, disk, 0);
   await assert.rejects(open(disk), /EIO/);
@@ -104,8 +104,8 @@ test('does not take a log that it fails to open for an unused one', async (t) =>
 });
 
 test('a member with peers keeps its key space after one I/O error', async (t) => {
-  const { disk, close } = await memberWith(t, 6);
-  await close();
+  const { disk, ...running } = await memberWith(t, 6);
+  await running.close();
   failOpen(t, disk, 1);
   const member = await open(disk);
   const { damage, kv } = member.keySpace;
