@@ -160,8 +160,7 @@ export class Lifecycle<Served> {
         if (state.name === 'unusable') {
           state = { name: 'failed', error };
         } else if (isDamage(error) && !hasFoundDamage) {
-          // Damage counts only if it is found twice. After one failed system call, LevelDB can
-          // report that files or records are missing, although they are intact.
+          // Damage counts only if it is found twice; see DamageError.
           hasFoundDamage = true;
           logger.warn({ reason: error.message }, 'failed to load the data, trying once more');
           state = state.name === 'opening' ? state : { name: 'opening', repair: null };

@@ -3,6 +3,9 @@ import { RaftkvError } from '../lib/errors.js';
 /**
  * Data on disk are damaged or missing. The member must not start, because it may have lost votes
  * and acknowledged entries.
+ *
+ * After one failed system call, LevelDB can report that files or records are missing, although they
+ * are intact. So code that opens a database must find damage twice before it gives up the data.
  */
 export class DamageError extends RaftkvError {
   readonly code: string = 'STORAGE_DAMAGE';

@@ -166,13 +166,14 @@ export class RaftStoreOnDisk implements RaftStore {
   /** Whether there is a readable log that has changed since its creation. */
   static async isUsed(disk: Disk): Promise<boolean> {
     if (await disk.exists(otherRaftDatabase(FIRST_RAFT_DATABASE))) return true;
-    const database = await disk
-      .open(FIRST_RAFT_DATABASE, { create: false })
-      .catch((error: unknown) => {
+    const openUnlessDamaged = () =>
+      disk.open(FIRST_RAFT_DATABASE, { create: false }).catch((error: unknown) => {
         // An interrupted creation leaves a damaged database. Other errors prove nothing.
         if (error instanceof DamageError && !(error instanceof UnreadableError)) return null;
         throw error;
       });
+    // Damage counts only if it is found twice; see DamageError.
+    const database = (await openUnlessDamaged()) ?? (await openUnlessDamaged());
     try {
       const record = database?.get(STATE_KEY);
       return record !== undefined && decodeState(record)?.writes !== 0;

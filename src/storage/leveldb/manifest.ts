@@ -48,9 +48,13 @@ export async function withNewestManifest<T>(location: string, open: () => Promis
 /** Whether a MANIFEST was written completely, and all of its tables exist. */
 function isComplete(manifest: Buffer, names: readonly string[]): boolean {
   const used = usedFiles(manifest);
-  if (used === null || used.logNumber < 0) return false;
+  return used !== null && used.logNumber >= 0 && hasFiles(names, [...used.tables.keys()]);
+}
+
+/** Whether each of the file numbers is among the names. */
+function hasFiles(names: readonly string[], numbers: readonly number[]): boolean {
   const present = new Set(names.map((name) => parseInt(name, 10)));
-  return [...used.tables.keys()].every((number) => present.has(number));
+  return numbers.every((number) => present.has(number));
 }
 
 /**
@@ -90,9 +94,7 @@ export async function removeObsoleteFiles(location: string): Promise<void> {
   const [manifest] = manifests;
   if (manifest === undefined || manifests.length > 1) return;
   const used = usedFiles(await readFile(manifest));
-  if (used === null) return;
-  const isPresent = new Set(names.map((name) => parseInt(name, 10)));
-  if (![used.logNumber, ...used.tables.keys()].every((number) => isPresent.has(number))) return;
+  if (used === null || !hasFiles(names, [used.logNumber, ...used.tables.keys()])) return;
   // Sync the MANIFEST before removing files. The previous process may have ended before it synced
   // the record that makes those files obsolete.
   await syncFile(manifest);

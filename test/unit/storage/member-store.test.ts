@@ -103,6 +103,15 @@ test('does not take a log that it fails to open for an unused one', async (t) =>
   await assert.rejects(open(disk), /contains data/);
 });
 
+test('does not take a log that seems damaged once for an unused one', async (t) => {
+  const { disk, ...running } = await memberWith(t, 6);
+  await running.close();
+  await writeMemberMarker(disk, { ...IDS, created: false });
+  const fail = (name: string) => Promise.reject(new DamageError(name, '1 missing files'));
+  t.mock.method(disk, 'open').mock.mockImplementationOnce(fail);
+  await assert.rejects(open(disk), /contains data/);
+});
+
 test('a member with peers keeps its key space after one I/O error', async (t) => {
   const { disk, ...running } = await memberWith(t, 6);
   await running.close();
