@@ -260,7 +260,29 @@ for (const [what, bytes, expected] of ENDING) {
   });
 }
 
-test('a silent server is pinged, and disconnected if it does not answer', async () => {
+for (const [what, ending, code] of [
+  ['an error status', [trailers(field('grpc-status', '7'))], Status.PERMISSION_DENIED],
+  ['the end of the connection', [], Status.UNAVAILABLE],
+] as const) {
+  test(`delivers the messages that arrive together with ${what}`, async () => {
+    const { client, accept } = unserved();
+    const received: string[] = [];
+    const ended = new Promise<{ code: number }>((onEnd) => {
+      const onMessage = (bytes: Uint8Array) => received.push(String(bytes));
+      client.stream(STREAM, { onMessage, onEnd }).send(Buffer.of(1));
+    });
+    const server = await accept();
+    const texts = ['a', 'b', 'c'];
+    const messages = texts.map((text) => frame(DATA, 0, 1, message(text)));
+    server.send(frame(SETTINGS), OK_HEADERS, ...messages, ...ending);
+    server.socket.end();
+    assert.equal((await ended).code, code);
+    assert.deepEqual(received, texts);
+  });
+}
+
+/** A connection that pings its server after two seconds of silence. */
+async function connected() {
   const [near, far] = duplexPair();
   let reason = '';
   const connection = new ClientConnection(
@@ -273,9 +295,30 @@ test('a silent server is pinged, and disconnected if it does not answer', async 
   await once(far, 'readable');
   far.read(PREFACE.length);
   const server = new RawClient(far);
-  const answered = once(near, 'data');
-  server.send(frame(SETTINGS));
-  await answered;
+  const deliver = async (bytes: Buffer) => {
+    const arrived = once(near, 'data');
+    server.send(bytes);
+    await arrived;
+  };
+  await deliver(frame(SETTINGS));
+  return { connection, near, server, deliver, reason: () => reason };
+}
+
+test('keeps a slow link on which bytes arrive, but no answer to a ping', async (t) => {
+  let now = 1;
+  t.mock.method(performance, 'now', () => now);
+  const { connection, server, deliver } = await connected();
+  for (const byte of frame(WINDOW_UPDATE, 0, 0, uint32(1))) {
+    now += 3_000;
+    connection.check(now);
+    assert.ok(connection.isOpen);
+    await deliver(Buffer.of(byte));
+  }
+  await server.until(() => server.of(0, PING).length > 1);
+});
+
+test('a silent server is pinged, and disconnected if it does not answer', async () => {
+  const { connection, near, server, reason } = await connected();
   const now = performance.now();
   assert.ok(connection.check(now + 1_000) <= now + 2_000);
   assert.ok(connection.check(now + 2_000) <= now + 4_000);
@@ -285,7 +328,7 @@ test('a silent server is pinged, and disconnected if it does not answer', async 
   connection.check(now + 4_000);
   assert.ok(!connection.isOpen);
   await once(near, 'close');
-  assert.equal(reason, 'the server does not respond');
+  assert.equal(reason(), 'the server does not respond');
 });
 
 test('close ends all calls, also those that wait for the connection', async () => {

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { type AddressInfo, createServer } from 'node:net';
 import { test } from 'node:test';
+import { ServerConnection } from '../../../src/http2/server-connection.js';
 import { dial } from '../../../src/transport/dial.js';
 import { until } from '../../support/until.js';
 import { lossyProxy } from './lossy-proxy.js';
@@ -34,6 +35,15 @@ test(
     );
   },
 );
+
+test('keeps an idle connection to a peer that answers pings', options, async (t) => {
+  const me = new TestMember(t, ME);
+  const url = await new TestMember(t, PEER).listen(knowing(ME));
+  const pings = t.mock.method(ServerConnection.prototype, 'onPing').mock;
+  me.transport.setPeers([{ id: PEER, peerURLs: [url] }]);
+  const connections = () => new Set(pings.calls.map((call) => call.this)).size;
+  await until('a connection has a second ping', () => pings.callCount() > connections());
+});
 
 test('says that a peer is silent during the TLS handshake', options, async (t) => {
   const server = createServer((socket) => socket.resume()).listen(0, '127.0.0.1');
