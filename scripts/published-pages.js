@@ -52,6 +52,7 @@ function replacements() {
       ['this repository', `[the repository](${repository})`],
       ['build an image from the `Dockerfile`', `use the image \`${image}\``],
     ],
+    'docs/how-to/compose.md': [['In a clone of the repository', `In [a clone](${repository})`]],
     'docs/how-to/kubeadm.md': [
       ['Build the image ... can reach.', `Check that the nodes can pull \`${image}\`.`],
       [', and set `image` in it', ''],
