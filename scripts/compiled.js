@@ -36,7 +36,9 @@ export async function compiled(root) {
     outbase: root,
     outdir: folder,
     format: 'esm',
-    sourcemap: 'inline',
+    sourcemap: 'linked',
+    // Each test process parses the maps of all its modules, so they should be small.
+    sourcesContent: false,
   });
   // Where src/embed/member-thread.ts looks for it.
   const threadBuilt = build({
