@@ -14,7 +14,7 @@ const USAGE = `node test/run.js [KIND...] [OPTION...] [FILE_FOLDER_OR_WORD...]
 Compiles the tests and runs them with node --test. A path can omit "test/". A word selects the files
 that have it in their path or in a title.
 
-Kinds (default: all):
+Kinds (default: all). The last two are decided by the folder, whatever the name of the file:
   --quick        *.test.ts, as npm test does
   --slow         *.slow.test.ts, as .ci/run does
   --nightly      *.nightly.test.ts

@@ -10,6 +10,7 @@ const OBSTACLES = {
   'symbolic links': isWindows && 'on Windows, only administrators may create symbolic links',
   'Unix sockets': isWindows && 'Node.js has no Unix sockets on Windows',
   FIFOs: isWindows && 'Windows has no mkfifo',
+  '/bin/sh': isWindows && 'Windows has no POSIX shell',
   'named pipes': !isWindows && 'only Windows has named pipes',
   '/dev/full': process.platform !== 'linux' && 'only Linux has /dev/full',
   '/proc': process.platform !== 'linux' && 'only Linux has /proc',

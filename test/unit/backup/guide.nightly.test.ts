@@ -208,7 +208,7 @@ describe('the backup guide, on a secured cluster', { skip }, () => {
 
   test('restore by hand', async () => {
     const [withInitialCluster = '', withJoin = ''] = recipe('Restore by hand', 2);
-    // This cluster uses --join. cluster/backup.slow.test.ts starts members from such directories.
+    // This cluster uses --join. backup.slow.test.ts starts members from such directories.
     await admin.sh(withInitialCluster);
     await loseAllData();
     await host(0).sh(`cp ../admin/backup.db .\n${withJoin}`);
