@@ -53,6 +53,10 @@ const m1 = await found();
 const client = clientOf(m1);
 const m2 = await add('m2', ['m1', 'm2']);
 const m3 = await add('m3', ['m1', 'm2', 'm3']);
+// Otherwise only embedded members describe their work.
+for (const { member } of [m1, m2, m3]) {
+  member.reporter.describeWork = async () => ({ isWorking: true, isStopping: true });
+}
 await sendPeerRequests();
 await restoreOwnBackup(1n, Step.FINISH);
 // From here on, the key space of m1 on disk does not change: the rest is the tail of its log.

@@ -40,7 +40,8 @@ export async function sendPeerRequests(): Promise<void> {
   const requests = PeerRequest.fields()
     .filter(({ oneof }) => oneof)
     .map(({ property, message }) => ({ case: property, value: message?.decode(EMPTY) }));
-  for (const request of [...requests, undefined]) {
+  const aboutWork = { case: 'status', value: { asksAboutWork: true } };
+  for (const request of [...requests, aboutWork, undefined]) {
     await stream.call('callPeer', { originId, request } as PeerRequest);
   }
 }
