@@ -12,7 +12,7 @@ const SOURCES = ['src/client', 'src/coordination'];
 export const RELATED_TESTS = ['test/unit/client', 'test/unit/coordination', 'test/unit/testing'];
 /** These mostly repeat other tests, and take as long as all of them. They run only if named. */
 const LONG_TESTS = [
-  'test/unit/client/repetition.slow.test.ts',
+  'test/unit/client/repetition.nightly.test.ts',
   'test/unit/coordination/once.nightly.test.ts',
   'test/unit/coordination/remote.slow.test.ts',
   'test/unit/coordination/troubles/',
