@@ -6,15 +6,17 @@ import { upgradeJobs } from './jobs.js';
 import { upgradeStatic } from './rolling.js';
 import { upgradeSelfManaged } from './self-managed.js';
 
-const USAGE = `npm run test:upgrade -- COMMIT
+const USAGE = `npm run test:upgrade -- COMMIT [--short]
 
 Builds COMMIT, such as the tag of the last release. Starts three members of that build, upgrades
 them one by one to the build in this folder while clients write, and rolls them back: without a
 peer secret, with one, with TLS, with --join, and with --leave-on-stop. Fails if an acknowledged
-write is lost, or if the members differ. Then upgrades the library of a job. Needs git and tar.`;
+write is lost, or if the members differ. Then upgrades the library of a job. Needs git and tar.
+
+  --short   omits the runs without a peer secret and with TLS`;
 
 const [name, ...others] = process.argv.slice(2);
-if (name === undefined || name.startsWith('-') || others.length > 0) {
+if (name === undefined || name.startsWith('-') || others.some((one) => one !== '--short')) {
   console.log(USAGE);
   process.exit(name === '--help' ? 0 : 2);
 }
@@ -31,6 +33,6 @@ if (await shell(`git diff --name-only ${commit} -- package-lock.json`)) {
 await shell(`SOURCE_COMMIT=${commit} npm run build`, { cwd });
 
 const builds = { earlier: join(cwd, 'bin', 'raftkv'), later: executable };
-upgradeStatic(builds);
+upgradeStatic(builds, others.includes('--short'));
 upgradeSelfManaged(builds);
 upgradeJobs(cwd);

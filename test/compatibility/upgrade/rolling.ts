@@ -20,13 +20,14 @@ const SHORT_LOG = ['--snapshot-count=20', '--snapshot-catchup-entries=5'];
 const WRITES_FOR_A_SNAPSHOT = 60;
 const UNUSABLE_DATA = 3;
 
-export function upgradeStatic(builds: Builds): void {
+export function upgradeStatic(builds: Builds, isShort: boolean): void {
   test('the last member of a new cluster starts late, with the later build', (t) =>
     startLate(t, builds.earlier, builds.later));
   test('the last member of a new cluster starts late, with the earlier build', (t) =>
     startLate(t, builds.later, builds.earlier));
-  test('upgrade and rollback without a peer secret', (t) => upgradeAndRollBack(t, builds, 'none'));
   test('upgrade and rollback with a peer secret', (t) => upgradeAndRollBack(t, builds, 'secret'));
+  if (isShort) return;
+  test('upgrade and rollback without a peer secret', (t) => upgradeAndRollBack(t, builds, 'none'));
   test('upgrade and rollback with TLS', (t) => upgradeAndRollBack(t, builds, 'TLS'));
 }
 
