@@ -43,6 +43,7 @@ const LONG_TIMEOUT_MS = 3_600_000;
 const LONGEST = [
   'rollback',
   'failing-start',
+  'reconnections',
   'power-failure',
   'self-managed.nightly',
   'automation.nightly',

@@ -9,7 +9,7 @@ import { until } from '../../support/until.js';
 import { Authority } from '../../unit/tls/certificates.js';
 import { knowing, secretOf, TestMember, tlsOf } from '../../unit/transport/member.js';
 import { PEER, sampleArgs } from '../../unit/transport/messages.js';
-import { dataBytes, MAX_GROWTH_BYTES } from './repeat.js';
+import { dataBytes, MAX_GROWTH_BYTES } from '../repetition/repeat.js';
 
 const ME = 1n;
 /** Each round opens two connections. */
