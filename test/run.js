@@ -164,6 +164,7 @@ const flags = [
   ...options.map(({ rawName, value }) => (value === undefined ? rawName : `${rawName}=${value}`)),
 ];
 if (!process.stdout.isTTY && !values['test-reporter']) {
+  console.error('Running the tests. This can take minutes, and tests that pass print nothing.');
   flags.push(`--test-reporter=${import.meta.resolve('./support/brief-reporter.js')}`);
 }
 const folder = await compiled(project);
