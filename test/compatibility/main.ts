@@ -53,7 +53,7 @@ const m1 = await found();
 const client = clientOf(m1);
 const m2 = await add('m2', ['m1', 'm2']);
 const m3 = await add('m3', ['m1', 'm2', 'm3']);
-// Otherwise only embedded members describe their work.
+// Only embedded members send a WorkResponse, so let these servers answer as if they were embedded.
 for (const { member } of [m1, m2, m3]) {
   member.reporter.describeWork = async () => ({ isWorking: true, isStopping: true });
 }

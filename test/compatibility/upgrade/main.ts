@@ -13,7 +13,7 @@ them one by one to the build in this folder while clients write, and rolls them 
 peer secret, with one, with TLS, with --join, and with --leave-on-stop. Fails if an acknowledged
 write is lost, or if the members differ. Then upgrades the library of a job. Needs git and tar.
 
-  --short   omits the runs without a peer secret and with TLS`;
+  --short   omits two runs: the one without a peer secret, and the one with TLS`;
 
 const [name, ...others] = process.argv.slice(2);
 if (name === undefined || name.startsWith('-') || others.some((one) => one !== '--short')) {
