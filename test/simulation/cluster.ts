@@ -18,7 +18,7 @@ import { type CrashMode, Volume } from '../../src/testing/simulation/volume.js';
 import { contentHash } from '../unit/kv/content-hash.js';
 import { DurableLog } from './durable-log.js';
 import { beforeApply, findLeader, ifServing, raftOf } from './inspect.js';
-import { Invariants } from './invariants.js';
+import { assertIntact, Invariants } from './invariants.js';
 import type { Simulation } from './simulation.js';
 import { assertInvariant, InvariantViolation } from './violation.js';
 
@@ -271,6 +271,7 @@ export class SimulatedCluster {
       },
       // Before the start, because a member applies its committed entries as soon as it starts.
       beforeStart: async (member) => {
+        if (!host.isDamaged) this.sim.guard(() => assertIntact(member));
         this.sim.options.mutate?.(member);
         beforeApply(member, (...call) =>
           this.sim.guard(() => this.#onApply(host, member, ...call)),

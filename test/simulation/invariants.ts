@@ -1,4 +1,5 @@
 import { isDeepStrictEqual } from 'node:util';
+import type { Member } from '../../src/member/member.js';
 import type {
   AppendEntriesArgs,
   Configuration,
@@ -11,7 +12,7 @@ import type {
 } from '../../src/raft/messages.js';
 import type { Raft } from '../../src/raft/raft.js';
 import type { RpcName, Rpcs } from '../../src/transport/messages.js';
-import { type InvariantName, InvariantViolation } from './violation.js';
+import { assertInvariant, type InvariantName, InvariantViolation } from './violation.js';
 
 interface Observed {
   readonly id: MemberId;
@@ -418,4 +419,9 @@ export function isMajority(
   agrees: (voter: MemberId) => boolean,
 ): boolean {
   return [voters, outgoingVoters].every((set) => 2 * set.filter(agrees).length > set.length);
+}
+
+/** Checks a member that starts on a disk which no fault has damaged. */
+export function assertIntact({ isDamaged, options }: Member): void {
+  assertInvariant(!isDamaged, 'intact data', `${options.name} starts with a damaged key space`);
 }

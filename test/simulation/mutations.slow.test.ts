@@ -44,6 +44,15 @@ const mutations: readonly Mutation[] = [
       override(raftOf(member).disk, 'untilSaved', (original) => () => original(0)),
   },
   {
+    name: 'compacts its log without having written its key space',
+    violates: 'intact data',
+    profile: {
+      raft: { ...calm.raft, snapshotCount: 10, snapshotCatchupEntries: 0 },
+      faults: { 'crash leader': 3_000 },
+    },
+    mutate: (member) => (Member.inspect(member).applier.kv.flush = async () => undefined),
+  },
+  {
     name: 'changes the members while an earlier change is not committed',
     violates: 'configurations',
     profile: {

@@ -59,6 +59,8 @@ export type InvariantName =
   | 'no deleted data'
   // A voter that has served since the last mistake does not stop itself.
   | 'serving majority'
+  // A crash alone never damages a key space, although a snapshot would repair it.
+  | 'intact data'
   // A member stops only if its disk fails or it was removed.
   | 'unexpected stop';
 

@@ -7,6 +7,7 @@ import {
   type Disk,
   type ScanRange,
 } from '../../storage/disk.js';
+import { DamageError } from '../../storage/errors.js';
 import type { Machine, Scheduler } from './scheduler.js';
 import {
   applyBatch,
@@ -44,17 +45,14 @@ export class SimDisk implements Disk {
 
   async open(name: string, options: { readonly create: boolean }): Promise<Database> {
     await this.delay(this.speed.writeMs, 'disk open');
+    const location = this.describeLocation(name);
     let stored = this.volume.databases.get(name);
     if (stored === undefined) {
-      if (!options.create) throw new SimDiskError(`database ${this.path}/${name} does not exist`);
+      if (!options.create) throw new DamageError(location, 'the database is missing');
       stored = this.volume.createDatabase(name);
     }
     requireClosed(stored, name);
-    if (stored.isDamaged) {
-      throw new SimDiskError(
-        `database ${this.path}/${name} is damaged: half of its files are gone`,
-      );
-    }
+    if (stored.isDamaged) throw new DamageError(location, 'half of its files are gone');
     // Treat all visible data as synced, because LevelDB converts its write-ahead log to a synced
     // table when it opens a database.
     stored.close(stored.visible);

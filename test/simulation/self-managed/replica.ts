@@ -24,6 +24,7 @@ import {
 } from '../../../src/testing/simulation/volume.js';
 import type { JoinHandler } from '../../../src/transport/join.js';
 import { ifServing } from '../inspect.js';
+import { assertIntact } from '../invariants.js';
 import { assertInvariant, InvariantViolation } from '../violation.js';
 import { type Backup, drawBackups, SimRestorer } from './backups.js';
 import { MemberProcess } from './clusters.js';
@@ -369,6 +370,7 @@ export class Replica extends Machine {
       },
       attach: async (member, handshake) => {
         connections.handshake = handshake;
+        world.guard(() => assertIntact(member));
         world.options.mutate?.(member);
         if (world.checksConsensus) world.clusters.observe(process, member);
       },

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { isDeepStrictEqual } from 'node:util';
 import type { LogEntry, SnapshotMarker } from '../../../src/raft/messages.js';
+import { DamageError } from '../../../src/storage/errors.js';
 import { RaftStoreOnDisk } from '../../../src/storage/raft-store.js';
 import { SimDisk } from '../../../src/testing/simulation/disk.js';
 import { SeededRandom } from '../../../src/testing/simulation/random.js';
@@ -37,6 +38,22 @@ function simulatedMachine(seed: bigint) {
     },
   };
 }
+
+test('a missing or partly removed database is damaged, as on a real disk', async () => {
+  const found = new Set<boolean>();
+  for (let seed = 0n; seed < 20n; seed++) {
+    const { run, boot, cutPower } = simulatedMachine(seed);
+    const disk = boot();
+    await run(() => RaftStoreOnDisk.create(disk, MARKER_0, []));
+    void disk.remove('raft');
+    cutPower();
+    const again = boot();
+    found.add(await again.exists('raft'));
+    await run(() => assert.rejects(again.open('raft', { create: false }), DamageError));
+    assert.equal(await run(() => RaftStoreOnDisk.isUsed(again)), false);
+  }
+  assert.equal(found.size, 2, 'both outcomes were seen');
+});
 
 /** What a store must hold after the changes asked for so far. */
 interface Model {
