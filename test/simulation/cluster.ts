@@ -10,12 +10,13 @@ import { Member as StoredMember } from '../../src/rpc/generated/raftkv.store.js'
 import { unseal } from '../../src/storage/checksums.js';
 import { tableKey } from '../../src/storage/kv-store.js';
 import { SimClock } from '../../src/testing/simulation/clock.js';
-import { isDiskFailure, SimDisk } from '../../src/testing/simulation/disk.js';
+import { isDiskFailure } from '../../src/testing/simulation/disk.js';
 import { Links } from '../../src/testing/simulation/links.js';
 import { Network } from '../../src/testing/simulation/network.js';
 import { Machine } from '../../src/testing/simulation/scheduler.js';
 import { type CrashMode, Volume } from '../../src/testing/simulation/volume.js';
 import { contentHash } from '../unit/kv/content-hash.js';
+import { CheckedDisk } from './checked-disk.js';
 import { DurableLog } from './durable-log.js';
 import { beforeApply, findLeader, ifServing, raftOf } from './inspect.js';
 import { assertIntact, Invariants } from './invariants.js';
@@ -261,7 +262,7 @@ export class SimulatedCluster {
     return {
       clock: new SimClock(scheduler, host, random.fork('clock'), clockFault),
       random: random.fork('member'),
-      disk: new SimDisk(scheduler, host, host.volume, profile.disk),
+      disk: new CheckedDisk(scheduler, host, host.volume, profile.disk),
       transport,
       peerClient: transport,
       onMembershipChange: (change) => host.changes.push(change),

@@ -59,7 +59,7 @@ export type InvariantName =
   | 'no deleted data'
   // A voter that has served since the last mistake does not stop itself.
   | 'serving majority'
-  // A crash alone never damages a key space, although a snapshot would repair it.
+  // A crash alone never damages the data of a member, even if other members could replace them.
   | 'intact data'
   // A member stops only if its disk fails or it was removed.
   | 'unexpected stop';

@@ -1,6 +1,6 @@
-import { SimDisk } from '../../../src/testing/simulation/disk.js';
 import { Links } from '../../../src/testing/simulation/links.js';
 import type { Scheduler } from '../../../src/testing/simulation/scheduler.js';
+import { CheckedDisk } from '../checked-disk.js';
 
 /*
  * Disks and links that remember since when they work or fail. The invariants judge a leader by
@@ -30,10 +30,10 @@ export class Condition {
 }
 
 /** Completes no operation while it hangs. Its process keeps running, and answers heartbeats. */
-export class HangingDisk extends SimDisk {
+export class HangingDisk extends CheckedDisk {
   constructor(
     private readonly hang: Condition,
-    ...parts: ConstructorParameters<typeof SimDisk>
+    ...parts: ConstructorParameters<typeof CheckedDisk>
   ) {
     super(...parts);
   }

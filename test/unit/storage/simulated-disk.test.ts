@@ -3,11 +3,13 @@ import { test } from 'node:test';
 import { isDeepStrictEqual } from 'node:util';
 import type { LogEntry, SnapshotMarker } from '../../../src/raft/messages.js';
 import { DamageError } from '../../../src/storage/errors.js';
+import { writeMemberMarker } from '../../../src/storage/member-store.js';
 import { RaftStoreOnDisk } from '../../../src/storage/raft-store.js';
 import { SimDisk } from '../../../src/testing/simulation/disk.js';
 import { SeededRandom } from '../../../src/testing/simulation/random.js';
 import { Machine, Scheduler } from '../../../src/testing/simulation/scheduler.js';
 import { Volume } from '../../../src/testing/simulation/volume.js';
+import { CheckedDisk } from '../../simulation/checked-disk.js';
 import { log, marker, MARKER_0 } from './fixtures.js';
 
 /** A machine whose disk takes virtual time. */
@@ -28,9 +30,9 @@ function simulatedMachine(seed: bigint) {
       return promise;
     },
     passMs: (ms: number) => scheduler.run(scheduler.nowMs + ms, () => false),
-    boot: (): SimDisk => {
+    boot: (Disk = SimDisk): SimDisk => {
       machine.start();
-      return new SimDisk(scheduler, machine, volume, { writeMs: 0.1, syncMs: 2 });
+      return new Disk(scheduler, machine, volume, { writeMs: 0.1, syncMs: 2 });
     },
     cutPower: () => {
       machine.crash();
@@ -53,6 +55,17 @@ test('a missing or partly removed database is damaged, as on a real disk', async
     assert.equal(await run(() => RaftStoreOnDisk.isUsed(again)), false);
   }
   assert.equal(found.size, 2, 'both outcomes were seen');
+});
+
+test('the simulators accept a missing database only after an interrupted creation', async () => {
+  const { run, boot } = simulatedMachine(0n);
+  const disk = boot(CheckedDisk);
+  const open = async (created: boolean) => {
+    await writeMemberMarker(disk, { memberId: 1n, clusterId: 1n, created });
+    await disk.open('raft', { create: false });
+  };
+  await run(() => assert.rejects(open(false), DamageError));
+  await run(() => assert.rejects(open(true), { invariant: 'intact data' }));
 });
 
 /** What a store must hold after the changes asked for so far. */
