@@ -97,7 +97,9 @@ export class MemberSurveys {
   async askUndiscovered(): Promise<bigint[]> {
     const { listed, missing } = this.addresses;
     const { answers } = await this.#ask(allUrls(listed.filter(({ id }) => missing.includes(id))));
-    return peersIn(this.#state(), answers).map(({ id }) => id);
+    const answered = peersIn(this.#state(), answers).map(({ id }) => id);
+    // A discovered peer answers too if it has been given the former address of a missing one.
+    return answered.filter((id) => missing.includes(id));
   }
 
   /** Stops the member if it must leave. Returns null if the member has stopped for any reason. */

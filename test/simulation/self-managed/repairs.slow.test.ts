@@ -39,3 +39,6 @@ test('a repaired static member starts although a peer has missed its first start
 
 test('a repaired member with damaged data keeps the data while only its former cluster has a leader', () =>
   runRepairSeed({ seed: 347 }));
+
+test('a member that has moved can repair although a peer has the address of a lost member', () =>
+  runRepairSeed({ seed: 1_925_978_542 }));
