@@ -34,6 +34,8 @@ export class MemberProcess extends Machine {
   hasLeft = false;
   /** It cannot start any more. */
   isDamaged = false;
+  /** Its id was used before, with a disk that is gone. */
+  reusesId = false;
   /** What its disk held before its last repair: the revision, and the entries after it. */
   beforeRepair: { readonly revision: number; readonly entries: readonly LogEntry[] } | null = null;
   /** An operator has asked for a repair, which has not begun yet. */

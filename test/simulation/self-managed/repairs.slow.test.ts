@@ -42,3 +42,6 @@ test('a repaired member with damaged data keeps the data while only its former c
 
 test('a member that has moved can repair although a peer has the address of a lost member', () =>
   runRepairSeed({ seed: 1_925_978_542 }));
+
+test('a static member that is refused after the loss of its disk can be replaced', () =>
+  runRepairSeed({ seed: 491_894_392 }));

@@ -12,6 +12,7 @@ import { isDamage, openMemberDisk } from '../../../src/member/member-disk.js';
 import { defaultMemberOptions, type MemberOptions } from '../../../src/member/options.js';
 import { ProtocolText } from '../../../src/rpc/status.js';
 import type { Disk } from '../../../src/storage/disk.js';
+import { OtherMemberError } from '../../../src/storage/errors.js';
 import { SET_ASIDE } from '../../../src/storage/files.js';
 import { readMemberMarker } from '../../../src/storage/member-store.js';
 import { CHECKPOINT_FILE } from '../../../src/storage/raft-store.js';
@@ -221,6 +222,14 @@ export class Replica extends Machine {
     const { profile, checksConsensus } = this.world;
     if (!profile.isStatic || !checksConsensus) return false;
     if (process === null) return this.clusterState === 'existing' && error instanceof MemberError;
+    if (process.reusesId && error instanceof MemberError && error.code === 'MEMBER_DATA_LOST') {
+      // The refusal is permanent, so the operator has to replace the member.
+      process.isDamaged = true;
+      return true;
+    }
+    // A member without data cannot tell the repaired cluster from an unrelated one.
+    const isOutdated = process.reusesId && process.cluster.child !== null;
+    if (isOutdated && error instanceof OtherMemberError) return true;
     if (process.isDamaged) return isDamage(error);
     const isReplaced = error instanceof MemberError && error.code === 'MEMBER_REPLACED';
     return isReplaced && process.cluster.child !== null;
@@ -428,6 +437,7 @@ export class Replica extends Machine {
     if (this.process === null) {
       const cluster = this.world.clusters.enter(this, identity);
       this.process = new MemberProcess(this.world, this, identity.memberId, cluster);
+      this.process.reusesId = cluster.processes.has(identity.memberId);
       cluster.processes.set(identity.memberId, this.process);
       if (this.world.checksConsensus) this.volume.observer = this.process.disk;
     }
