@@ -21,14 +21,17 @@ class Machine extends MemberProcess {
     name: string,
     folder: string,
     readonly host: Host,
+    voters: number,
   ) {
+    const peers = Array.from({ length: voters }, (_, index) => `m${index + 1}:2380`);
     super(name, 2379, join(folder, name), 'raftkv', [
       `--name=${name}`,
       `--data-dir=${join(folder, name)}`,
       `--peer-secret-file=${join(folder, 'secret')}`,
       '--listen-client-urls=http://0.0.0.0:2379',
+      `--voters=${voters}`,
       // On most machines, the machine's own name has a loopback address.
-      `--join=${'m1:2380,m2:2380,m3:2380'.replace(name, 'localhost')}`,
+      `--join=${peers.join().replace(name, 'localhost')}`,
     ]);
   }
 
@@ -40,8 +43,8 @@ class Machine extends MemberProcess {
     return shell(`${this.host.enter.join(' ')} ip ${command}`);
   }
 
-  async vpnUp(subnet = 0): Promise<void> {
-    this.vpn = `10.8.${subnet}.${this.host.number}`;
+  async vpnUp(subnet = 0, number = this.host.number): Promise<void> {
+    this.vpn = `10.8.${subnet}.${number}`;
     await this.ip(`address add ${this.vpn}/16 dev eth0`);
     sandbox.dns.records.set(this.name, [this.vpn]);
   }
@@ -71,23 +74,23 @@ class Machine extends MemberProcess {
   }
 }
 
-type Three = [Machine, Machine, Machine];
+type Machines = [Machine, Machine, Machine, ...Machine[]];
 
-function scenario(title: string, body: (machines: Three) => Promise<void>): void {
+function scenario(title: string, body: (machines: Machines) => Promise<void>, voters = 3): void {
   test(title, { skip, timeout: TEST_TIMEOUT_MS }, async (t) => {
     sandbox.reset('search .');
     sandbox.dns.fault = null;
     const folder = mkdtempSync(join(sandbox.folder, 'cluster-'));
     createPeerSecret(join(folder, 'secret'));
     const machines: Machine[] = [];
-    for (const name of ['m1', 'm2', 'm3']) {
-      const machine = new Machine(name, folder, await sandbox.addDualStackHost());
+    for (let number = 1; number <= voters; number++) {
+      const machine = new Machine(`m${number}`, folder, await sandbox.addDualStackHost(), voters);
       t.after(() => machine.kill());
       await machine.ip('route add unreachable 10.0.0.0/25');
       await machine.vpnUp();
       machines.push(machine);
     }
-    await body(machines as Three);
+    await body(machines as Machines);
   });
 }
 
@@ -134,7 +137,7 @@ scenario('status reports voters that cannot reach each other', async (machines) 
   await boot(machines);
   const table = await machines[0].says('status', /cluster healthy/);
   const leads = ({ name }: Machine) => Number(new RegExp(`^${name} .* leader `, 'm').test(table));
-  const [one, other, leader] = machines.toSorted((a, b) => leads(a) - leads(b)) as Three;
+  const [one, other, leader] = machines.toSorted((a, b) => leads(a) - leads(b)) as Machines;
   await one.ip(`route add blackhole ${other.vpn}`);
 
   for (const asked of [leader, one]) {
@@ -192,3 +195,27 @@ scenario('the last replica can repair at a new address, and warns of DNS', async
   await moved.logs(/raftkv repair/);
   assert.match(await moved.says('repair --yes', /Repaired/), /m2:2380: .* DNS does not answer/);
 });
+
+scenario(
+  'a replica can repair although its peer has the address of a lost member',
+  async (machines) => {
+    await boot(machines);
+    const [moved, peer, lost] = machines;
+    await moved.says('status', /tolerates 2 failures/);
+    await moved.says('put key value', /^OK/);
+    for (const machine of machines) await machine.kill();
+    for (const machine of machines) await machine.vpnDown();
+    sandbox.dns.records.delete(lost.name);
+    await moved.vpnUp(1);
+    await peer.vpnUp(0, lost.host.number);
+    for (const machine of [moved, peer]) machine.boot();
+
+    await moved.logs(/cannot reach a majority/);
+    // Either of the two can have the latest data.
+    const output = await moved.says('repair --yes', /Repaired|nothing was repaired/);
+    assert.doesNotMatch(output, /cannot find these running members/);
+    if (!output.includes('Repaired')) await peer.says('repair --yes', /Repaired/);
+    for (const machine of [moved, peer]) await machine.says('get key', /^value$/m);
+  },
+  5,
+);
