@@ -6,8 +6,8 @@ import { InvariantViolation } from './violation.js';
 
 /**
  * No simulated fault removes a single database. So a member may find one missing or partly removed
- * only when it examines an interrupted creation. In all other cases, it gets an error that it
- * cannot recover from, because a recovery would hide the bug.
+ * only when it examines an interrupted creation. In all other cases, the seed fails at once,
+ * because the member might recover from the error and so hide the bug.
  */
 export class CheckedDisk extends SimDisk {
   override async open(name: string, options: { readonly create: boolean }): Promise<Database> {
@@ -16,7 +16,8 @@ export class CheckedDisk extends SimDisk {
     } catch (thrown) {
       if (!(thrown instanceof DamageError)) throw thrown;
       if (!options.create && (await this.#isCreationIncomplete())) throw thrown;
-      throw new InvariantViolation('intact data', thrown.message);
+      this.scheduler.fail(new InvariantViolation('intact data', thrown.message));
+      throw thrown;
     }
   }
 

@@ -34,7 +34,7 @@ export class SimDisk implements Disk {
   readonly #boot: number;
 
   constructor(
-    private readonly scheduler: Scheduler,
+    protected readonly scheduler: Scheduler,
     private readonly machine: Machine,
     private readonly volume: Volume,
     private readonly speed: DiskSpeed,

@@ -119,7 +119,10 @@ export class Replica extends Machine {
     const starting = new AbortController();
     const onFailure = (error: Error): void => {
       if (error === starting.signal.reason) return;
-      if (!this.#isObsolete(error) && !this.world.isExpected(this, error)) {
+      if (this.#isRefusedWithoutDisk(error)) {
+        // The refusal is permanent, so the operator has to replace the member.
+        this.process!.isDamaged = true;
+      } else if (!this.#isObsolete(error) && !this.world.isExpected(this, error)) {
         const text = `${this.name}: ${error.stack}`;
         return scheduler.fail(new InvariantViolation('unexpected stop', text));
       }
@@ -216,21 +219,23 @@ export class Replica extends Machine {
     this.process?.condition.set(this.process.status !== 'up');
   }
 
+  /** Whether a static member has failed because its id was used with a disk that is gone. */
+  #isRefusedWithoutDisk(error: Error): boolean {
+    const { profile, checksConsensus } = this.world;
+    if (!profile.isStatic || !checksConsensus || !this.process?.reusesId) return false;
+    return error instanceof MemberError && error.code === 'MEMBER_DATA_LOST';
+  }
+
   /** Whether a disaster or a repair explains why a static member has failed. */
   #isObsolete(error: Error): boolean {
     const { process } = this;
     const { profile, checksConsensus } = this.world;
     if (!profile.isStatic || !checksConsensus) return false;
     if (process === null) return this.clusterState === 'existing' && error instanceof MemberError;
-    if (process.reusesId && error instanceof MemberError && error.code === 'MEMBER_DATA_LOST') {
-      // The refusal is permanent, so the operator has to replace the member.
-      process.isDamaged = true;
-      return true;
-    }
     // A member without data cannot tell the repaired cluster from an unrelated one.
     const isOutdated = process.reusesId && process.cluster.child !== null;
     if (isOutdated && error instanceof OtherMemberError) return true;
-    if (process.isDamaged) return isDamage(error);
+    if (process.isDamaged) return isDamage(error) && !this.volume.files.has(CHECKPOINT_FILE);
     const isReplaced = error instanceof MemberError && error.code === 'MEMBER_REPLACED';
     return isReplaced && process.cluster.child !== null;
   }

@@ -65,7 +65,8 @@ test('the simulators accept a missing database only after an interrupted creatio
     await disk.open('raft', { create: false });
   };
   await run(() => assert.rejects(open(false), DamageError));
-  await run(() => assert.rejects(open(true), { invariant: 'intact data' }));
+  const handled = run(() => assert.rejects(open(true), DamageError));
+  await assert.rejects(handled, { invariant: 'intact data' });
 });
 
 /** What a store must hold after the changes asked for so far. */
