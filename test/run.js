@@ -109,6 +109,8 @@ function selectTests(names, kinds) {
 /** Writes a program for each test process, and returns their paths. */
 function writePrograms(folder, files) {
   const programs = new Map();
+  const guard = `import ${JSON.stringify(import.meta.resolve('./support/early-exit.js'))};`;
+  const header = `import { describe } from 'node:test'; ${values['test-force-exit'] ? '' : guard}\n`;
   for (const file of files) {
     // A test finds other compiled files beside `argv[1]`.
     const script = join(folder, file).replace(/\.ts$/, '.js');
@@ -117,7 +119,7 @@ function writePrograms(folder, files) {
     if (kindOf(file) === 'quick') {
       // Quick tests share a process per folder. Each file is a suite, which confines its hooks.
       const [group] = /^\w+\/(unit\/)?[^/]+/.exec(file);
-      const earlier = programs.get(group) ?? "import { describe } from 'node:test';\n";
+      const earlier = programs.get(group) ?? header;
       programs.set(group, `${earlier}describe(${JSON.stringify(file)}, async () => { ${run} });\n`);
     } else {
       programs.set(file, run);

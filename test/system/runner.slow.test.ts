@@ -25,3 +25,16 @@ test('the runner passes --test-name-pattern on, and prints only a summary to a p
   assert.equal(status, 0);
   assert.match(stdout, /^# tests \d+\n# suites \d+\n# pass 1\n/);
 });
+
+test('the runner fails if a quick test ends the process that it shares with others', (t) => {
+  // The runner assigns to `argv[1]` before it loads a test file.
+  const code = `const path = process.argv[1];
+    const exits = { get: () => path, set: () => process.exit(0) };
+    if (process.env.NODE_TEST_CONTEXT) Object.defineProperty(process.argv, 1, exits);`;
+  const { NODE_OPTIONS = '' } = process.env;
+  t.after(() => (process.env['NODE_OPTIONS'] = NODE_OPTIONS));
+  process.env['NODE_OPTIONS'] = `--import=data:text/javascript,${encodeURIComponent(code)}`;
+  const { status, stdout } = runTests(FILE);
+  assert.equal(status, 1);
+  assert.match(stdout, /process.exit\(\) was called/);
+});
