@@ -34,7 +34,7 @@ export class MemberProcess extends Machine {
   hasLeft = false;
   /** It cannot start any more. */
   isDamaged = false;
-  /** Its id was used before, with a disk that is gone. */
+  /** The cluster may know its id from an earlier start, with a disk that is gone. */
   reusesId = false;
   /** What its disk held before its last repair: the revision, and the entries after it. */
   beforeRepair: { readonly revision: number; readonly entries: readonly LogEntry[] } | null = null;

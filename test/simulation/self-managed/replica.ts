@@ -442,7 +442,8 @@ export class Replica extends Machine {
     if (this.process === null) {
       const cluster = this.world.clusters.enter(this, identity);
       this.process = new MemberProcess(this.world, this, identity.memberId, cluster);
-      this.process.reusesId = cluster.processes.has(identity.memberId);
+      const former = cluster.processes.get(identity.memberId);
+      if (former) this.process.reusesId = former.reusesId || former.disk.publishedIncarnation > 0;
       cluster.processes.set(identity.memberId, this.process);
       if (this.world.checksConsensus) this.volume.observer = this.process.disk;
     }
