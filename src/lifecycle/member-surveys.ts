@@ -1,11 +1,12 @@
 import { FIRST_ENTRY } from '../backup/format/reader.js';
 import { isSameCluster } from '../member/identity/cluster-identity.js';
 import type { Member } from '../member/member.js';
+import type { RunningPeer } from '../member/status/cluster-status.js';
 import type { PeerAddress } from '../raft/ports.js';
 import type { ClusterDescription } from '../rpc/generated/raftkv.raft.js';
 import type { MemberState, Stay } from './decision.js';
 import type { MemberAnswers } from './member-answers.js';
-import { decideForMember, peersIn } from './member-rules.js';
+import { decideForMember, hasMoved, peersIn } from './member-rules.js';
 import type { PeerAddresses } from './peer-addresses.js';
 import type { MemberEnvironment } from './ports.js';
 import { addedMembers, isRunning } from './static-rules.js';
@@ -93,13 +94,14 @@ export class MemberSurveys {
     return ask(urls, (url) => this.parts.network.describePeer(url, signal), this.member.memberId);
   }
 
-  /** Returns the peers that answer, although this member must not call them. */
-  async askUndiscovered(): Promise<bigint[]> {
+  /** Returns the peers that answer at the addresses that this member must not call. */
+  async askUndiscovered(): Promise<RunningPeer[]> {
     const { listed, missing } = this.addresses;
     const { answers } = await this.#ask(allUrls(listed.filter(({ id }) => missing.includes(id))));
-    const answered = peersIn(this.#state(), answers).map(({ id }) => id);
-    // A discovered peer answers too if it has been given the former address of a missing one.
-    return answered.filter((id) => missing.includes(id));
+    return peersIn(this.#state(), answers).map((peer) => ({
+      id: peer.id,
+      isDiscovered: !hasMoved(peer, this.addresses.current),
+    }));
   }
 
   /** Stops the member if it must leave. Returns null if the member has stopped for any reason. */

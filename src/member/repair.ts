@@ -46,7 +46,7 @@ export class Repair {
     private readonly node: Pick<RaftNode, 'halt'>,
     private readonly reporter: Pick<
       StatusReporter,
-      'ask' | 'ownRepairs' | 'checkIsolation' | 'isolation'
+      'ask' | 'askUndiscovered' | 'ownRepairs' | 'checkIsolation' | 'isolation'
     >,
     /** Stops the member permanently. */
     private readonly leave: (reason: MemberError) => void,
@@ -64,15 +64,16 @@ export class Repair {
     const { voters, learners } = configuration;
     const isAsking = kv().members().length > 0 && !consensus.hasActiveLeader();
     const peers = isAsking ? [...voters, ...learners].filter((id) => id !== memberId) : [];
-    const [answers] = await Promise.all([
+    const [answers, running] = await Promise.all([
       Promise.all(peers.map((id) => this.reporter.ask(id))),
-      this.reporter.checkIsolation(),
+      this.reporter.askUndiscovered(),
     ]);
     if (consensus.isStopped) throw stoppedError();
     const survivors = new Map<bigint, MemberStatus>();
     for (const [place, id] of peers.entries()) {
       if (answers[place]) survivors.set(id, answers[place]);
     }
+    this.reporter.checkIsolation(running, [...survivors.keys()]);
     const listNames = (isListed: (id: bigint) => boolean) =>
       peers
         .filter(isListed)

@@ -24,6 +24,16 @@ const BESIDE_RECORDS_BYTES = 4 * 1024;
 /** Probes and metrics reuse a health check that is at most this many election timeouts old. */
 const RECENT_CHECK_TIMEOUTS = 5;
 
+/** A peer that has answered a survey. */
+export interface RunningPeer {
+  readonly id: bigint;
+  /**
+   * Whether it advertises the URLs at which this member calls it. If not, a status response with
+   * the same id may come from a clone.
+   */
+  readonly isDiscovered: boolean;
+}
+
 /** Reports the status of this member to its peers, and the status of all members to clients. */
 export class StatusReporter {
   /** See `MemberStatus.second_cluster_url` in proto/status.proto. */
@@ -32,8 +42,8 @@ export class StatusReporter {
   discoveryGaps: readonly string[] = [];
   /** The ids of the members that this member cannot find through its `--join` option. */
   undiscoveredIds: readonly bigint[] = [];
-  /** Returns the peers that answer a survey, but that this member must not call (PeerAddresses). */
-  askUndiscovered: (() => Promise<readonly bigint[]>) | undefined;
+  /** Returns the peers that answer at addresses that this member must not call (PeerAddresses). */
+  askUndiscovered: () => Promise<readonly RunningPeer[]> = async () => [];
   /** The result of `checkIsolation`. It is cleared when this member has a leader. */
   isolation: Finding | undefined;
   /** Set if the member takes scheduled backups. */
@@ -66,10 +76,18 @@ export class StatusReporter {
     );
   }
 
-  /** Checks whether peers only seem to be down, because this member has not discovered them. */
-  async checkIsolation(): Promise<void> {
-    const ids = await this.askUndiscovered?.();
-    const names = listNames(this.context.members().filter(({ id }) => ids?.includes(id)));
+  /**
+   * Checks whether peers only seem to be down, because this member has not discovered them.
+   *
+   * @param running the result of `askUndiscovered`. It includes a discovered peer that has been
+   *   given the former address of another member.
+   * @param reachedIds the members that have just answered a status request
+   */
+  checkIsolation(running: readonly RunningPeer[], reachedIds: readonly bigint[]): void {
+    const ids = running
+      .filter(({ id, isDiscovered }) => !isDiscovered || !reachedIds.includes(id))
+      .map(({ id }) => id);
+    const names = listNames(this.context.members().filter(({ id }) => ids.includes(id)));
     const text =
       'this member has a new address, and cannot find these running members through --join';
     this.isolation = names ? finding('ISOLATED', `${text}: ${names}`) : undefined;

@@ -43,8 +43,10 @@ export async function runMajorityCheck(
       logAt = 0;
       dueAt = after(FIRST_REPORT_TIMEOUTS);
     } else if (clock.now() >= dueAt) {
-      await reporter.checkIsolation();
+      const running = await reporter.askUndiscovered();
       const members = await reporter.describeMembers();
+      const reachedIds = members.filter(({ status }) => status).map(({ id }) => id);
+      reporter.checkIsolation(running, reachedIds);
       const missing = missingVoters(members);
       const isLost = missing.length > 0 && judge(members).summary.code === 'NO_MAJORITY';
       reporter.isMajorityLost = isLost;

@@ -152,11 +152,11 @@ scenario('status reports voters that cannot reach each other', async (machines) 
   await leader.says('status', /cluster healthy: .* tolerates 1 failure/);
 });
 
-async function moveWithoutDns(machine: Machine): Promise<void> {
+async function moveWithoutDns(machine: Machine, subnet = 1, number?: number): Promise<void> {
   await machine.kill();
-  await machine.vpnDown();
-  await machine.vpnUp(1);
   sandbox.dns.fault = 'SERVFAIL';
+  await machine.vpnDown();
+  await machine.vpnUp(subnet, number);
   machine.start([`--initial-advertise-peer-urls=http://${machine.vpn}:2380`], machine.host.enter);
 }
 
@@ -197,7 +197,7 @@ scenario('the last replica can repair at a new address, and warns of DNS', async
 });
 
 scenario(
-  'a replica can repair although its peer has the address of a lost member',
+  'a peer at the address of a lost member prevents a repair only until it is discovered',
   async (machines) => {
     await boot(machines);
     const [moved, peer, lost] = machines;
@@ -205,16 +205,20 @@ scenario(
     await moved.says('put key value', /^OK/);
     for (const machine of machines) await machine.kill();
     for (const machine of machines) await machine.vpnDown();
-    sandbox.dns.records.delete(lost.name);
-    await moved.vpnUp(1);
-    await peer.vpnUp(0, lost.host.number);
+    sandbox.dns.records.clear();
+    for (const machine of [moved, peer]) await machine.vpnUp(1);
     for (const machine of [moved, peer]) machine.boot();
+    // Without --yes, the command changes nothing. Either member can have the latest data.
+    const bothAnswer = /These members answer|has more recent data/;
+    await moved.says('repair', bothAnswer);
 
-    await moved.logs(/cannot reach a majority/);
-    // Either of the two can have the latest data.
-    const output = await moved.says('repair --yes', /Repaired|nothing was repaired/);
-    assert.doesNotMatch(output, /cannot find these running members/);
-    if (!output.includes('Repaired')) await peer.says('repair --yes', /Repaired/);
+    await moveWithoutDns(peer, 0, lost.host.number);
+    await moved.ip('neighbour flush dev eth0');
+    await moved.says('repair', /cannot find these running members through --join: m2/);
+
+    sandbox.dns.fault = null;
+    const plan = await moved.says('repair', bothAnswer);
+    await (plan.includes('has more recent data') ? peer : moved).says('repair --yes', /Repaired/);
     for (const machine of [moved, peer]) await machine.says('get key', /^value$/m);
   },
   5,

@@ -15,6 +15,7 @@ import { silentLogger } from '../../../src/lib/logger.js';
 import { markFlagAsUsed, repairIfDue, type RepairTrigger } from '../../../src/lifecycle/repair.js';
 import { openMemberDisk } from '../../../src/member/member-disk.js';
 import { Repair } from '../../../src/member/repair.js';
+import { StatusReporter } from '../../../src/member/status/cluster-status.js';
 import { makeEntry } from '../../../src/raft/entry-codec.js';
 import { RaftLog } from '../../../src/raft/log.js';
 import type { Configuration } from '../../../src/raft/messages.js';
@@ -153,7 +154,13 @@ test('a repair prefers the log with the later term to a longer one', async () =>
     const part = new Repair(
       context,
       { halt() {} },
-      { ownRepairs: 0, isolation: undefined, checkIsolation: async () => {}, ask },
+      {
+        ownRepairs: 0,
+        isolation: undefined,
+        checkIsolation() {},
+        askUndiscovered: async () => [],
+        ask,
+      },
       () => {},
     );
     return (await part.plan()).refusal;
@@ -162,6 +169,19 @@ test('a repair prefers the log with the later term to a longer one', async () =>
   assert.match(await refusalBeside(5, 21), /^2 has more recent data/);
   assert.equal(await refusalBeside(4, 30), '');
   assert.equal(await refusalBeside(5, 20), '');
+});
+
+test('a running peer counts as found only if it is both discovered and reached', () => {
+  const context = contextWith({ members: () => [1n, 2n, 3n].map(record) });
+  const unused = {} as never;
+  const reporter = new StatusReporter(context, unused, unused, unused, unused);
+  const findingOf = (isDiscovered: boolean, reachedIds: bigint[]) => {
+    reporter.checkIsolation([{ id: 2n, isDiscovered }], reachedIds);
+    return reporter.isolation?.code;
+  };
+  assert.equal(findingOf(false, [2n]), 'ISOLATED', 'the status may come from a clone');
+  assert.equal(findingOf(true, [3n]), 'ISOLATED', 'the peer may have more recent data');
+  assert.equal(findingOf(true, [2n]), undefined);
 });
 
 test('a repair records the users that the member had applied, not those in its log', async () => {
