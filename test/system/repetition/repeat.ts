@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { getEventListeners } from 'node:events';
-import { test } from 'node:test';
+import { test, type TestContext } from 'node:test';
 import { getHeapCodeStatistics } from 'node:v8';
 import { GrpcChannel } from '../../../src/client/grpc-channel.js';
 import { type Coordinator, createCoordinator, RemoteClient } from '../../../src/etcd.js';
@@ -56,6 +56,7 @@ export function repeat(times: number, cases: Cases, mayReconnect = false): void 
       );
       // On a slow machine, a release can time out, and the client then looks for another member.
       const searches = t.mock.method(GrpcChannel.prototype, 'reconnect').mock;
+      const slowSharedGets = countSlowSharedGets(t);
       const client = new RemoteClient({
         endpoints: [balancer.endpoint],
         commandTimeoutMs: TIMEOUT_MS,
@@ -90,12 +91,35 @@ export function repeat(times: number, cases: Cases, mayReconnect = false): void 
       const open = () => balancer.sockets.filter(({ destroyed }) => !destroyed);
       await until('one connection is open', () => open().length === 1);
       if (!mayReconnect && searches.callCount() === 0) {
-        const resets = await maxIdleResets(cluster, performance.now() - startedAt);
+        const idleResets = await maxIdleResets(cluster, performance.now() - startedAt);
+        // A cancelled call is also reset if a stall delays its response.
+        const resets = idleResets + slowSharedGets() + MAX_STALLS * CALLERS;
         const replaced = balancer.sockets.length - 1;
-        assert.ok(replaced <= resets / RESETS_PER_CONNECTION, `${replaced} new connections`);
+        assert.ok(
+          replaced <= resets / RESETS_PER_CONNECTION,
+          `${replaced} new connections, but at most ${resets} expected resets`,
+        );
       }
     });
   }
+}
+
+/**
+ * Counts the shared gets that the client resets because they are slow. On a busy machine, this
+ * happens to the lookup of a lock's holder, which has a short timeout of its own.
+ */
+function countSlowSharedGets(t: TestContext): () => number {
+  // A mock would keep every call in memory.
+  const unary = Reflect.get(GrpcChannel.prototype, 'unary');
+  let count = 0;
+  GrpcChannel.prototype.unary = function (call, request) {
+    if (call.resetsAtOnce && call.path.endsWith('/Txn') && call.timeoutMs < TIMEOUT_MS / 2) {
+      call.signal?.addEventListener('abort', () => count++);
+    }
+    return unary.call(this, call, request);
+  };
+  t.after(() => (GrpcChannel.prototype.unary = unary));
+  return () => count;
 }
 
 /** How often the client can have reset its idle watch stream, as it does on a slow machine. */
