@@ -178,8 +178,9 @@ export function createMaterial(
     ...(rules.ciphers === null ? {} : { ciphers: rules.ciphers }),
     minVersion: rules.minVersion,
     maxVersion: rules.maxVersion,
-    // Disable session tickets, because a resumed session would skip the certificate check.
-    secureOptions: constants.SSL_OP_NO_TICKET,
+    // A resumed session would skip the certificate check, and a renegotiation could replace the
+    // certificate after it.
+    secureOptions: constants.SSL_OP_NO_TICKET | constants.SSL_OP_NO_RENEGOTIATION,
   };
   try {
     return {

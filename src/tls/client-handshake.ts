@@ -2,7 +2,7 @@ import { isIP, type Socket } from 'node:net';
 import { checkServerIdentity, connect, type TLSSocket } from 'node:tls';
 import { ANSWERS_IN_HTTP1 } from '../net/protocols.js';
 import type { TlsError } from './certificate-files.js';
-import { notAllowedReason, untrustedReason } from './peer-certificate.js';
+import { certificateChain, notAllowedReason, untrustedReason } from './peer-certificate.js';
 import type { ClientTls } from './port-tls.js';
 
 /** How a client secures a connection. */
@@ -38,7 +38,7 @@ export async function secureConnection(socket: Socket, tls: HandshakeTls): Promi
     const refusal =
       (await awaitHandshake(socket, secure)) ??
       whyRefused(secure, tls) ??
-      (await tls.revocations?.admit(secure));
+      (await tls.revocations?.admit(secure, certificateChain(secure)));
     if (!refusal && !secure.destroyed) return secure;
     secure.destroy();
     throw new Error(

@@ -1,5 +1,5 @@
 import type { Socket } from 'node:net';
-import { createServer, type Server, type TLSSocket } from 'node:tls';
+import { createServer, type PeerCertificate, type Server, type TLSSocket } from 'node:tls';
 import type { ConnectionBudget } from '../admission/connection-budget.js';
 import { FairQueue } from '../admission/fair-queue.js';
 import type { TurnScheduler } from '../admission/turn-scheduler.js';
@@ -12,6 +12,7 @@ import { peek } from '../net/peek.js';
 import { remoteIp } from '../net/peer-address.js';
 import { isSecureUrl, ListenError } from '../net/urls.js';
 import type { TlsError } from './certificate-files.js';
+import { certificateChain, readPeerCertificate, untrustedReason } from './peer-certificate.js';
 import type { ServerTls } from './port-tls.js';
 
 /** The first byte of a TLS handshake. No plain HTTP request starts with it. */
@@ -131,7 +132,8 @@ interface TlsAcceptorOptions extends ServerTls {
    * supported.
    */
   readonly chooseProtocol: (offered: readonly string[]) => string | null;
-  readonly onSecure: (socket: TLSSocket) => void;
+  /** Only `certificate` identifies the client. It is null if the port requires none. */
+  readonly onSecure: (socket: TLSSocket, certificate: PeerCertificate | null) => void;
   readonly logger: Logger;
 }
 
@@ -176,17 +178,31 @@ export class TlsAcceptor {
   async #onSecure(socket: TLSSocket): Promise<void> {
     if (isDisconnected(socket)) return this.#reject(socket, null);
     socket.on('error', () => socket.destroy());
-    const refusal = await this.#check(socket).catch((thrown: unknown) => asError(thrown).message);
-    if (refusal !== null) this.#reject(socket, refusal);
-    else if (!socket.destroyed) this.options.onSecure(socket);
+    try {
+      const certificate = await this.#verify(socket);
+      if (!socket.destroyed) this.options.onSecure(socket, certificate);
+    } catch (thrown) {
+      this.#reject(socket, asError(thrown).message);
+    }
   }
 
-  /** Resolves to the reason why the client must be rejected, or to null if it is accepted. */
-  async #check(socket: TLSSocket): Promise<string | null> {
-    const { revocations, checkClient } = this.options;
-    const refusal = await checkClient(socket);
-    if (refusal !== null || socket.destroyed) return refusal;
-    return revocations?.admit(socket) ?? null;
+  /**
+   * Resolves to the client's certificate, or to null if none is required. Rejects with the reason
+   * if the client is not accepted.
+   */
+  async #verify(socket: TLSSocket): Promise<PeerCertificate | null> {
+    const { requiresClientCertificate, revocations, checkClient } = this.options;
+    // Read the certificates before the first `await`, and never again. On a runtime that allows
+    // renegotiation, the socket may later show a certificate that was not verified.
+    const isTrusted = requiresClientCertificate && socket.authorized;
+    const certificate = isTrusted ? readPeerCertificate(socket) : null;
+    const chain = revocations ? certificateChain(socket) : [];
+    if (requiresClientCertificate && !certificate) throw new Error(untrustedReason(socket));
+    const refusal =
+      (certificate && (await checkClient(socket, certificate))) ??
+      (await revocations?.admit(socket, chain));
+    if (refusal) throw new Error(refusal);
+    return certificate;
   }
 
   #reject(socket: Socket, reason: string | null): void {

@@ -1,3 +1,4 @@
+import type { Socket } from 'node:net';
 import {
   checkServerIdentity,
   type DetailedPeerCertificate,
@@ -11,7 +12,7 @@ import { shortHost, unmapped } from '../net/peer-address.js';
  * Returns the common name of a certificate, or null if it has none. If there are several, it
  * returns the last one, as Go does.
  */
-function readCommonName({ subject }: PeerCertificate): string | null {
+export function readCommonName({ subject }: PeerCertificate): string | null {
   // Node returns an array if there are several common names, although its types do not say so.
   const names = [subject.CN].flat();
   return names.at(-1) || null;
@@ -21,15 +22,6 @@ function readCommonName({ subject }: PeerCertificate): string | null {
 export function readPeerCertificate(socket: TLSSocket): PeerCertificate | null {
   const certificate = socket.getPeerCertificate() as PeerCertificate | null;
   return certificate?.raw === undefined ? null : certificate;
-}
-
-/**
- * Returns the common name in the client's certificate, or null if the client has no verified
- * certificate.
- */
-export function verifiedCommonName(socket: TLSSocket): string | null {
-  const certificate = socket.authorized ? readPeerCertificate(socket) : null;
-  return certificate && readCommonName(certificate);
 }
 
 /** The certificate of the peer, followed by the known certificates of its issuers. */
@@ -44,9 +36,8 @@ export function certificateChain(socket: TLSSocket): readonly DetailedPeerCertif
   return chain;
 }
 
-/** Returns why the peer's certificate is not trusted, or null if it is trusted. */
-export function untrustedReason(socket: TLSSocket): string | null {
-  if (socket.authorized) return null;
+/** Returns why the peer has no trusted certificate. */
+export function untrustedReason(socket: TLSSocket): string {
   if (!readPeerCertificate(socket)) return 'it presented no certificate';
   // `authorizationError` is declared as an Error, but is actually an error code of OpenSSL.
   const code = String(socket.authorizationError);
@@ -112,10 +103,12 @@ function isGoodFor(certificate: PeerCertificate, host: string): boolean {
  * hosts, the connection must come from one of them. Resolves to the reason for rejecting the
  * connection, or to null if it passes the check.
  */
-export async function wrongOriginReason(socket: TLSSocket): Promise<string | null> {
+export async function wrongOriginReason(
+  socket: Socket,
+  { subjectaltname = '' }: PeerCertificate,
+): Promise<string | null> {
   // Unix sockets have no addresses, and their clients run on this machine.
   if (socket.remoteAddress === undefined && socket.localAddress === undefined) return null;
-  const { subjectaltname = '' } = socket.getPeerCertificate();
   const alternatives = subjectaltname.split(', ');
   const addresses = alternatives.flatMap((name) => /^IP Address:(.+)$/.exec(name)?.[1] ?? []);
   const hosts = alternatives.flatMap((name) => /^DNS:(.+)$/.exec(name)?.[1] ?? []);
@@ -170,7 +163,7 @@ export function notMemberReason(
  * as etcd does. The first match cancels the other lookups.
  */
 async function comesFromAny(
-  socket: TLSSocket,
+  socket: Socket,
   from: string,
   hosts: readonly string[],
 ): Promise<boolean> {

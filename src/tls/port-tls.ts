@@ -1,6 +1,7 @@
 import { X509Certificate } from 'node:crypto';
+import type { Socket } from 'node:net';
 import { join } from 'node:path';
-import type { PeerCertificate, TLSSocket } from 'node:tls';
+import type { PeerCertificate } from 'node:tls';
 import type { Logger } from '../lib/logger.js';
 import { autoTls } from './auto-tls.js';
 import {
@@ -20,7 +21,6 @@ import {
   hasAllowList,
   notAllowedReason,
   notMemberReason,
-  untrustedReason,
   wrongOriginReason,
 } from './peer-certificate.js';
 import { RevocationList } from './revocation-list.js';
@@ -54,8 +54,8 @@ export interface ServerTls {
   readonly source: TlsSource;
   readonly revocations: RevocationList | null;
   readonly requiresClientCertificate: boolean;
-  /** Checks the certificate of a client. Resolves to the reason for a rejection, or to null. */
-  readonly checkClient: (socket: TLSSocket) => Promise<string | null>;
+  /** Checks a client's trusted certificate. Resolves to the reason for a rejection, or to null. */
+  readonly checkClient: (socket: Socket, certificate: PeerCertificate) => Promise<string | null>;
   /**
    * Checks that a trusted certificate belongs to the member whose peer URLs have these `hosts`.
    * Returns the reason if the check fails, and otherwise null. If `hosts` is null, it only checks
@@ -119,9 +119,8 @@ export async function openTls(
   const clientFiles = { cert: clientCert, key: clientKey, ca };
   const callers = new Set<CertificateInUse>();
   const warnIfDue = expiryLog(logger);
-  const recordCaller = (socket: TLSSocket): void => {
-    const presented = new X509Certificate(socket.getPeerCertificate().raw);
-    const caller = describeCertificate(presented, null, false);
+  const recordCaller = (socket: Socket, { raw }: PeerCertificate): void => {
+    const caller = describeCertificate(new X509Certificate(raw), null, false);
     warnIfDue(caller);
     // It is normal for a connection to outlast a short-lived certificate.
     if (caller.expiresAt - caller.renewAt < RENEW_BEFORE_MS) return;
@@ -134,12 +133,11 @@ export async function openTls(
       source,
       revocations,
       requiresClientCertificate,
-      checkClient: async (socket) => {
-        if (!requiresClientCertificate) return null;
-        const refusal =
-          untrustedReason(socket) ?? notAllowedReason(socket.getPeerCertificate(), allowed);
-        if (refusal === null && own.port === 'client' && !socket.destroyed) recordCaller(socket);
-        return refusal ?? (plan.checksOrigin ? wrongOriginReason(socket) : null);
+      checkClient: async (socket, certificate) => {
+        const refusal = notAllowedReason(certificate, allowed);
+        if (refusal !== null) return refusal;
+        if (own.port === 'client' && !socket.destroyed) recordCaller(socket, certificate);
+        return plan.checksOrigin ? wrongOriginReason(socket, certificate) : null;
       },
       // If a list of allowed names is configured, the certificate is not compared with the peer
       // URLs. `checkClient` checks it against that list instead.

@@ -1,9 +1,9 @@
-import type { TLSSocket } from 'node:tls';
+import type { Socket } from 'node:net';
+import type { PeerCertificate } from 'node:tls';
 import { asError } from '../lib/errors.js';
 import { LimitedLog, type Logger } from '../lib/logger.js';
 import { named, type NamedFile, readTlsFile, TlsFileError } from './certificate-files.js';
 import { type DerValue, readDer, Tag } from './der.js';
-import { certificateChain } from './peer-certificate.js';
 import { OpenConnections } from './reloading.js';
 
 /**
@@ -38,8 +38,8 @@ export class RevocationList {
    * Call this after a handshake. Resolves to the reason for a rejection, or to null if the
    * connection is admitted. An admitted connection is closed if its certificate is revoked later.
    */
-  async admit(socket: TLSSocket): Promise<string | null> {
-    const serials = certificateChain(socket).map(({ serialNumber }) => normalSerial(serialNumber));
+  async admit(socket: Socket, chain: readonly PeerCertificate[]): Promise<string | null> {
+    const serials = chain.map(({ serialNumber }) => normalSerial(serialNumber));
     try {
       await this.#reload();
     } catch (thrown) {

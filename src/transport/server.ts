@@ -1,5 +1,5 @@
 import type { Socket } from 'node:net';
-import { TLSSocket } from 'node:tls';
+import type { PeerCertificate } from 'node:tls';
 import { ConnectionBudget } from '../admission/connection-budget.js';
 import { MemoryBudget } from '../admission/memory-budget.js';
 import { GrpcServer } from '../http2/server.js';
@@ -18,7 +18,6 @@ import {
 import type { CallContext, CallStatus, StreamHandler, UnaryHandler } from '../rpc/handlers.js';
 import { ProtocolText, Status } from '../rpc/status.js';
 import { openListeners, TlsAcceptor } from '../tls/listeners.js';
-import { readPeerCertificate } from '../tls/peer-certificate.js';
 import { acceptCaller } from '../tls/peer-secret.js';
 import type { ServerTls } from '../tls/port-tls.js';
 import type { JoinHandler } from './join.js';
@@ -137,13 +136,8 @@ export async function openPeerPort(
   // member's connection is never chosen, because it is authenticated and has an open call.
   const connections = new ConnectionBudget(options.maxConnections ?? Infinity);
 
-  const onConnection = (socket: Socket): void => {
+  const onConnection = (socket: Socket, certificate: PeerCertificate | null = null): void => {
     const remoteAddress = remoteIp(socket) ?? 'unix socket';
-    const certificate = socket instanceof TLSSocket ? readPeerCertificate(socket) : null;
-    if (socket instanceof TLSSocket && tls?.requiresClientCertificate && !certificate) {
-      socket.destroy(); // it has closed since the handshake
-      return;
-    }
     acceptCaller(socket, secret).then(
       (stream) => {
         if (stream.destroyed) return;

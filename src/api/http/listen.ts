@@ -10,7 +10,7 @@ import type { Logger } from '../../lib/logger.js';
 import { peek } from '../../net/peek.js';
 import { remoteIp } from '../../net/peer-address.js';
 import { type OpenListeners, openListeners, TlsAcceptor } from '../../tls/listeners.js';
-import { verifiedCommonName } from '../../tls/peer-certificate.js';
+import { readCommonName } from '../../tls/peer-certificate.js';
 import type { ServerTls } from '../../tls/port-tls.js';
 import { SERVER_STOPPED, toStatus } from '../errors.js';
 import { HttpServer } from './http-server.js';
@@ -119,8 +119,10 @@ export async function listenForClients(options: ClientListenerOptions): Promise<
         ...tls,
         chooseProtocol: choose('http/1.1', 'h2'),
         // As in etcd, a client that does not use ALPN is assumed to speak HTTP/1.1.
-        onSecure: (socket) =>
-          void accept(socket, socket.alpnProtocol === 'h2', verifiedCommonName(socket)),
+        onSecure: (socket, certificate) => {
+          const commonName = certificate && readCommonName(certificate);
+          void accept(socket, socket.alpnProtocol === 'h2', commonName);
+        },
         logger,
       })
     : null;

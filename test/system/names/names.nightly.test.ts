@@ -6,7 +6,7 @@ import { createServer as createHttp2Server } from 'node:http2';
 import { connect, createServer, type Socket } from 'node:net';
 import { join } from 'node:path';
 import { test, type TestContext } from 'node:test';
-import type { TLSSocket } from 'node:tls';
+import type { PeerCertificate, TLSSocket } from 'node:tls';
 import { GrpcChannel } from '../../../src/client/grpc-channel.js';
 import { createPeerSecret } from '../../../src/config/peer-secret.js';
 import { resolveHost } from '../../../src/lib/names.js';
@@ -400,14 +400,14 @@ scenario(
     dns.records.set('running', ['10.0.0.1']);
     const socket = {
       remoteAddress: '::ffff:10.0.0.1',
-      getPeerCertificate: () => ({ subjectaltname: 'DNS:stopped, DNS:running' }),
       once: () => undefined,
     };
+    const certificate = { subjectaltname: 'DNS:stopped, DNS:running' } as PeerCertificate;
     const silence = resolveHost('stopped', AbortSignal.timeout(TEST_TIMEOUT_MS)).catch(
       () => 'failed',
     );
     assert.equal(
-      await Promise.race([silence, wrongOriginReason(socket as unknown as TLSSocket)]),
+      await Promise.race([silence, wrongOriginReason(socket as unknown as TLSSocket, certificate)]),
       null,
     );
   },

@@ -4,7 +4,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { connect } from 'node:net';
 import { Duplex } from 'node:stream';
 import { after, test, type TestContext } from 'node:test';
-import { connect as connectTls, TLSSocket } from 'node:tls';
+import { connect as connectTls, type PeerCertificate, TLSSocket } from 'node:tls';
 import { AdmitArgs, Replica } from '../../../src/rpc/generated/raftkv.join.js';
 import { ClusterDescription } from '../../../src/rpc/generated/raftkv.raft.js';
 import { DEFAULT_RULES } from '../../../src/tls/certificate-files.js';
@@ -186,13 +186,11 @@ test('does not connect to a peer whose certificate is in one of its lists, even 
 test('closes an open connection when its certificate is revoked, and no other', async (t) => {
   const path = authority.revoke('later.crl', []);
   const list = await RevocationList.open({ option: '--peer-crl-file', path }, recordingLogger([]));
-  const socketOf = ({ serial }: Pair): TLSSocket => {
-    const certificate = { raw: Buffer.alloc(0), serialNumber: serial };
-    return Object.assign(new Duplex(), { getPeerCertificate: () => certificate }) as TLSSocket;
-  };
-  const [revoked, other] = [socketOf(server), socketOf(good)];
+  const admit = (socket: Duplex, { serial }: Pair) =>
+    list.admit(socket as TLSSocket, [{ serialNumber: serial } as PeerCertificate]);
+  const [revoked, other] = [new Duplex(), new Duplex()];
   t.mock.timers.enable({ apis: ['setTimeout'] });
-  assert.deepEqual([await list.admit(revoked), await list.admit(other)], [null, null]);
+  assert.deepEqual([await admit(revoked, server), await admit(other, good)], [null, null]);
   authority.revoke('later.crl', [server.serial]);
   t.mock.timers.tick(1000);
   t.mock.timers.reset();
