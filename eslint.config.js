@@ -76,6 +76,10 @@ export default tseslint.config(
           selector: 'Program > :not(ImportDeclaration, ExportAllDeclaration) ~ ImportDeclaration',
           message: 'move the import to the top of the file',
         },
+        {
+          selector: "AssignmentExpression[left.object.name='process'][left.property.name='env']",
+          message: 'child processes may not see this; use test/support/environment.ts',
+        },
       ],
     },
   },

@@ -135,6 +135,16 @@ function writePrograms(folder, files) {
   });
 }
 
+/** No test may find the machine's AWS account, in its variables, profiles or metadata service. */
+function hideCloudAccount() {
+  for (const name of Object.keys(process.env)) {
+    if (name.startsWith('AWS_')) delete process.env[name];
+  }
+  process.env.AWS_CONFIG_FILE = 'missing';
+  process.env.AWS_SHARED_CREDENTIALS_FILE = 'missing';
+  process.env.AWS_EC2_METADATA_DISABLED = 'true';
+}
+
 const { values, positionals, tokens } = parseArgs({
   options: Object.fromEntries(WITH_VALUE.map((name) => [`test-${name}`, { type: 'string' }])),
   strict: false,
@@ -169,6 +179,7 @@ if (!process.stdout.isTTY && !values['test-reporter']) {
   console.error('Running the tests. This can take minutes, and tests that pass print nothing.');
   flags.push(`--test-reporter=${import.meta.resolve('./support/brief-reporter.js')}`);
 }
+hideCloudAccount();
 const folder = await compiled(project);
 try {
   const args = ['--enable-source-maps', '--test', ...flags, ...writePrograms(folder, files)];

@@ -34,10 +34,17 @@ const MAX_PROBLEM_LENGTH = 400;
 const NOT_A_FILE_NAME = /[/\\]|^\.{0,2}$/;
 
 /**
- * All stores share one S3 client. Stores are opened often, and a new client would have to fetch the
- * credentials of an IAM role again.
+ * All stores share one S3 client while the environment stays the same. Stores are opened often, and
+ * a new client would have to fetch the credentials of an IAM role again.
  */
-const clients = new WeakMap<NodeJS.ProcessEnv, S3>();
+let shared: { readonly s3: S3; readonly variables: string } | undefined;
+
+function sharedClient(): S3 {
+  if (shared?.variables !== JSON.stringify(process.env)) {
+    shared = { s3: createS3Client(), variables: JSON.stringify(process.env) };
+  }
+  return shared.s3;
+}
 
 /** A request to the S3 backup store has failed. */
 class BucketError extends RaftkvError {
@@ -71,7 +78,7 @@ type Request<Result> = (options: { abortSignal: AbortSignal }) => Promise<Result
  */
 export class BackupBucket implements FileStore {
   readonly isLocal = false;
-  readonly #s3 = clients.get(process.env) ?? createS3Client();
+  readonly #s3 = sharedClient();
 
   /**
    * @param prefix the prefix of the object keys. It must be empty or end with a slash
@@ -81,9 +88,7 @@ export class BackupBucket implements FileStore {
     private readonly bucket: string,
     private readonly prefix: string,
     private readonly signal: AbortSignal,
-  ) {
-    clients.set(process.env, this.#s3);
-  }
+  ) {}
 
   describeLocation(name: string): string {
     return `s3://${this.bucket}/${this.prefix}${name}`;

@@ -73,7 +73,8 @@ test('a web identity gets keys, renews them with its latest token, and survives 
   assert.match(String(warn.mock.calls[0]?.arguments), /^(?!.*hidden).*refresh failed/);
   const [first, second] = ['first token-of-first', 'second token-of-second'];
   assert.deepEqual(requests.map(signerOf), [first, first, second, second]);
-  process.env = { ...process.env };
+  // A changed variable causes a new client, which has no earlier keys.
+  process.env['AWS_REGION'] = 'eu-west-1';
   await assert.rejects(list(), /got no credentials: \.+; check/);
 });
 
@@ -98,10 +99,13 @@ test('an instance gets the keys of its role', async (t) => {
   const [service] = await serve(t, ({ method, url, headers }, response) =>
     response.end(answers.get(`${method} ${url} ${String(headers['x-aws-ec2-metadata-token'])}`)),
   );
-  const { requests } = await fakeBucket(t, { AWS_EC2_METADATA_SERVICE_ENDPOINT: service });
+  const { requests } = await fakeBucket(t, {
+    AWS_EC2_METADATA_SERVICE_ENDPOINT: service,
+    AWS_EC2_METADATA_DISABLED: undefined,
+  });
   await list();
   assert.deepEqual(requests.map(signerOf), ['vm token-of-vm']);
-  process.env = { ...process.env, AWS_EC2_METADATA_DISABLED: 'true' };
+  process.env['AWS_EC2_METADATA_DISABLED'] = 'true';
   await assert.rejects(list(), /got no credentials/);
 });
 
@@ -134,7 +138,7 @@ test('no error shows the id of a key, or a token that is not valid in a header',
   );
   setVariables(t, { ...KEYS, AWS_ENDPOINT_URL_S3: url });
   await assert.rejects(list(), /403 Denied: No such key: \.+; check/);
-  process.env = { AWS_CONTAINER_CREDENTIALS_FULL_URI: `${url}/keys`, AWS_ENDPOINT_URL_S3: url };
+  setVariables(t, { AWS_CONTAINER_CREDENTIALS_FULL_URI: `${url}/keys`, AWS_ENDPOINT_URL_S3: url });
   await assert.rejects(list(), /^(?!.*hid).*Invalid character in header/s);
 });
 
@@ -199,7 +203,7 @@ test('an upload ends if the proxy refuses the tunnel, or is aborted while it is 
 test('the variables of AWS select the address, and errors do not show them', async (t) => {
   const { url, requests } = await fakeBucket(t);
   const listWith = (more: NodeJS.ProcessEnv) => {
-    process.env = { ...KEYS, HTTP_PROXY: url, AWS_REGION: '', ...more };
+    setVariables(t, { ...KEYS, HTTP_PROXY: url, AWS_REGION: '', ...more });
     return list('s3://bucket/');
   };
   const AWS_ENDPOINT_URL = 'http://oss.invalid:8443';

@@ -4,6 +4,7 @@ import { createServer, type IncomingMessage, type Server, type ServerResponse } 
 import type { AddressInfo } from 'node:net';
 import { buffer } from 'node:stream/consumers';
 import type { TestContext } from 'node:test';
+import { setEnvironment } from '../../support/environment.js';
 
 type Handler = (request: IncomingMessage, response: ServerResponse, body: Buffer) => unknown;
 
@@ -17,14 +18,17 @@ export async function serve(t: TestContext, handle: Handler): Promise<[string, S
   return [`http://127.0.0.1:${(server.address() as AddressInfo).port}`, server];
 }
 
-const WITHOUT_PROFILES = { AWS_CONFIG_FILE: 'missing', AWS_SHARED_CREDENTIALS_FILE: 'missing' };
+const WITHOUT_ACCOUNT = {
+  AWS_CONFIG_FILE: 'missing',
+  AWS_SHARED_CREDENTIALS_FILE: 'missing',
+  AWS_EC2_METADATA_DISABLED: 'true',
+};
 
 /** Replaces all variables of AWS and of proxies, and so the client, until the end of the test. */
 export function setVariables(t: TestContext, variables: NodeJS.ProcessEnv): void {
-  const { env } = process;
-  const others = Object.entries(env).filter(([name]) => !/^AWS_|_PROXY$/i.test(name));
-  process.env = { ...Object.fromEntries(others), ...WITHOUT_PROFILES, ...variables };
-  t.after(() => (process.env = env));
+  const names = Object.keys(process.env).filter((name) => /^AWS_|_PROXY$/i.test(name));
+  const removed = Object.fromEntries(names.map((name) => [name, undefined]));
+  setEnvironment(t, { ...removed, ...WITHOUT_ACCOUNT, ...variables });
 }
 
 export const KEYS = { AWS_ACCESS_KEY_ID: 'GK31', AWS_SECRET_ACCESS_KEY: 'hidden' };

@@ -10,6 +10,7 @@ import { RemoteClient } from '../../../src/client/remote-client.js';
 import { type Logger, silentLogger } from '../../../src/lib/logger.js';
 import { MaintenanceService } from '../../../src/rpc/generated/etcdserverpb.js';
 import { type Server, startServer } from '../../../src/server/server.js';
+import { setEnvironment } from '../../support/environment.js';
 import { until } from '../../support/until.js';
 import { RESTORED } from '../../system/cluster/restore.js';
 import { raftkv } from '../cli/raftkv.js';
@@ -321,9 +322,8 @@ test('a backup that does not fit into the heap is neither restored nor loaded', 
   });
   const backup = await member.save('last');
   await member.lose();
-  const { env } = process;
-  t.after(() => (process.env = env));
-  process.env = { ...env, NODE_OPTIONS: '--max-old-space-size=24' };
+  const { NODE_OPTIONS } = process.env;
+  setEnvironment(t, { NODE_OPTIONS: '--max-old-space-size=24' });
   await assert.rejects(member.start(), /does not fit into the heap.*--max-old-space-size/);
   assert.deepEqual(
     readdirSync(member.dataDir).filter((name) => /^kv|^raft|^member/.test(name)),
@@ -331,15 +331,15 @@ test('a backup that does not fit into the heap is neither restored nor loaded', 
   );
 
   // A manual restore cannot know the heap size of the member, so the member checks it at startup.
-  process.env = env;
+  setEnvironment(t, { NODE_OPTIONS });
   rmSync(member.dataDir, { recursive: true });
   assert.equal(
     (await raftkv(['snapshot', 'restore', backup, `--data-dir=${member.dataDir}`])).code,
     0,
   );
-  process.env = { ...env, NODE_OPTIONS: '--max-old-space-size=24' };
+  setEnvironment(t, { NODE_OPTIONS: '--max-old-space-size=24' });
   await assert.rejects(member.start(), /keys do not fit into the heap.*--max-old-space-size/);
-  process.env = env;
+  setEnvironment(t, { NODE_OPTIONS });
   await member.start();
 });
 

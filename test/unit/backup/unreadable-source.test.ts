@@ -14,6 +14,7 @@ import { needs } from '../../support/systems.js';
 import { until } from '../../support/until.js';
 import { loadConfig } from '../config/load.js';
 import { temporaryDirectory } from '../storage/fixtures.js';
+import { setVariables } from './fake-s3.js';
 
 const listing = (contents: string) =>
   `<ListBucketResult><Name>b</Name>${contents}</ListBucketResult>`;
@@ -30,12 +31,8 @@ async function bucket(t: TestContext, page: string | null): Promise<string> {
     AWS_SECRET_ACCESS_KEY: 'key',
     AWS_ENDPOINT_URL_S3: `http://127.0.0.1:${(server.address() as AddressInfo).port}`,
   };
-  const { env } = process;
-  process.env = { ...env, ...variables };
-  t.after(() => {
-    process.env = env;
-    server.close().closeAllConnections();
-  });
+  setVariables(t, variables);
+  t.after(() => server.close().closeAllConnections());
   return 's3://b/';
 }
 

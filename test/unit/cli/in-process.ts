@@ -1,6 +1,7 @@
 import { Console } from 'node:console';
 import { Readable, Writable } from 'node:stream';
 import { main } from '../../../src/cli/main.js';
+import { replaceEnvironment } from '../../support/environment.js';
 import { cleanEnvironment, type Ran, type RunOptions } from './raftkv.js';
 
 export interface Surroundings extends RunOptions {
@@ -33,19 +34,19 @@ export async function command(
     stdout: collect('stdout', maxLines),
     stderr: Object.assign(collect('stderr', Infinity), { isTTY: hasTerminal }),
   };
-  const { env, exitCode } = process;
+  const { exitCode } = process;
   const { console } = globalThis;
   const original = Object.getOwnPropertyDescriptors(process);
+  const restoreEnvironment = replaceEnvironment(cleanEnvironment(environment));
   try {
     for (const [name, stream] of Object.entries(streams)) {
       Object.defineProperty(process, name, { value: stream, configurable: true });
     }
-    process.env = cleanEnvironment(environment);
     globalThis.console = new Console(streams.stdout, streams.stderr);
     await main(args);
     return { ...output, code: Number(process.exitCode) };
   } finally {
-    process.env = env;
+    restoreEnvironment();
     globalThis.console = console;
     process.exitCode = exitCode;
     const { stdin, stdout, stderr } = original;
