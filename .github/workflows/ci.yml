@@ -51,6 +51,16 @@ jobs:
             npm run test:upgrade -- "$release"
           fi
 
+  audit:
+    if: github.event_name == 'schedule'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 5
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: npm audit --omit=dev
+
   # The commands of the README. Slow tests need Linux.
   systems:
     strategy:

@@ -1,5 +1,6 @@
 # Publishes a version when its tag is pushed. See docs/contributing/release.md.
-# Jobs that install our dependencies have no credentials, and no job reads a cache.
+# Jobs that install our dependencies have no credentials, and no job reads a cache. All jobs use
+# only GitHub's own actions, and the Docker, Helm and gh of the runner.
 name: Release
 
 on:
@@ -13,16 +14,15 @@ concurrency: release
 
 defaults:
   run:
-    # A login shell finds the programs that micromamba has installed.
-    shell: bash -leo pipefail {0}
+    shell: bash
 
 env:
   REPOSITORY_URL: ${{ github.server_url }}/${{ github.repository }}
   IMAGE_REGISTRY: ${{ vars.IMAGE_REGISTRY }}
   NPM_REGISTRY: ${{ vars.NPM_REGISTRY }}
   NPM: npm@12.2.3
-  HELM: kubernetes-helm=4.2.0
-  SYFT: syft=1.44.0
+  # Go verifies the source against its checksum database.
+  SYFT: github.com/anchore/syft/cmd/syft@v1.44.0
 
 jobs:
   package:
@@ -35,11 +35,12 @@ jobs:
       - uses: actions/setup-node@v4
         with:
           node-version: 24
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: actions/setup-go@v5
         with:
-          environment-name: release
-          create-args: ${{ env.HELM }} ${{ env.SYFT }}
-      - run: npm ci
+          go-version: stable
+          cache: false
+      - run: go install "$SYFT"
+      - run: npm ci --ignore-scripts
       - run: scripts/release notes
       - run: scripts/release chart
       - run: scripts/release package
@@ -68,10 +69,11 @@ jobs:
       - uses: actions/setup-node@v4
         with:
           node-version: 24
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: actions/setup-go@v5
         with:
-          environment-name: release
-          create-args: ${{ env.SYFT }}
+          go-version: stable
+          cache: false
+      - run: go install "$SYFT"
       - run: scripts/release image ${{ matrix.architecture }}
       - uses: actions/upload-artifact@v4
         with:
@@ -115,7 +117,6 @@ jobs:
           NODE_AUTH_TOKEN: ${{ secrets.NPM_TOKEN }}
 
   # The environment waits for a maintainer, who first approves the package on npm.
-  # Uses only GitHub's own actions, and the Docker, Helm and gh of the runner.
   publish:
     needs: stage
     runs-on: ubuntu-24.04

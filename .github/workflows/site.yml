@@ -26,7 +26,7 @@ jobs:
       - uses: actions/setup-node@v4
         with:
           node-version: 24
-      - run: npm ci && npm ci --prefix scripts/site
+      - run: npm ci --ignore-scripts && npm ci --ignore-scripts --prefix scripts/site
       - run: npm run build --prefix scripts/site
       - run: npm test --prefix scripts/site
       - uses: actions/upload-pages-artifact@v3
