@@ -2,6 +2,7 @@ import * as fs from 'node:fs';
 import { dirname, join, parse, resolve } from 'node:path';
 import { pipeline } from 'node:stream/promises';
 import { createGzip } from 'node:zlib';
+import Denque from 'denque';
 import pino, { type DestinationStream } from 'pino';
 import { ConfigError } from '../config/errors.js';
 import { DAY, type LogRotation } from '../config/option.js';
@@ -14,17 +15,21 @@ type LoggingConfig = Pick<
   'name' | 'logLevel' | 'logFormat' | 'logOutputs' | 'enableLogRotation' | 'logRotation'
 >;
 
+type OnDropped = (lines: number) => void;
+
 /** Creates the logger of the server. @throws ConfigError when a file cannot be opened. */
 export function openLogger(config: LoggingConfig): Logger {
   const rotation = config.enableLogRotation ? config.logRotation : null;
+  const onDropped: OnDropped = (lines) =>
+    logger.error({ lines }, 'dropped log lines that were not read in time');
   const streams = [...new Set(config.logOutputs)].map((name) => {
-    const stream = openOutput(name, rotation);
+    const stream = openOutput(name, rotation, onDropped);
     return {
       level: config.logLevel,
       stream: config.logFormat === 'console' ? humanReadable(stream) : stream,
     };
   });
-  return pino(
+  const logger: Logger = pino(
     {
       level: config.logLevel,
       base: { member: config.name },
@@ -33,16 +38,23 @@ export function openLogger(config: LoggingConfig): Logger {
     },
     pino.multistream(streams),
   );
+  return logger;
 }
 
 /**
  * Opens a log output. The output writes synchronously, because the last messages before a crash are
  * the most important ones.
  */
-function openOutput(name: string, rotation: LogRotation | null): DestinationStream {
+function openOutput(
+  name: string,
+  rotation: LogRotation | null,
+  onDropped: OnDropped,
+): DestinationStream {
   // For the output `systemd/journal`, etcd writes to the journal directly. We write to stderr,
-  // which systemd collects.
-  if (isStream(name)) return standardStream(name === 'stdout' ? 1 : 2);
+  // which systemd collects. Node.js makes a pipe non-blocking when it opens `process.stderr`.
+  if (isStream(name)) {
+    return new StandardStream(process[name === 'stdout' ? name : 'stderr'].fd, onDropped);
+  }
   try {
     const file = new LogFile(name, rotation);
     process.on('SIGHUP', () => file.reopen());
@@ -52,19 +64,77 @@ function openOutput(name: string, rotation: LogRotation | null): DestinationStre
   }
 }
 
+const MIB = 1024 * 1024;
+/** How many bytes of log lines may wait for the reader of a full pipe. */
+const MAX_UNREAD_BYTES = 8 * MIB;
+const RETRY_MS = 10;
+/** At its exit, the process waits for the reader until that has read nothing for this long. */
+const EXIT_WAIT_MS = 3_000;
+
 /**
- * Returns a stream for stdout or stderr that drops the lines that it cannot write, for example
- * after the terminal was closed. After an error, the stream opens a new pino destination, because
- * the failed destination would keep all unwritten lines in memory.
+ * Writes to stdout or stderr without waiting for a full pipe. If too many lines are unread, the
+ * oldest ones are dropped, so that the reason for an exit is never among them.
  */
-function standardStream(descriptor: 1 | 2): DestinationStream {
-  const open = (): DestinationStream =>
-    pino.destination({ dest: descriptor, sync: true }).once('error', () => (stream = open()));
-  let stream = open();
-  return { write: (line) => stream.write(line) };
+class StandardStream {
+  readonly #lines = new Denque<string>();
+  #queuedBytes = 0;
+  /** The rest of the line that is being written. */
+  #rest = Buffer.alloc(0);
+  #dropped = 0;
+  #timer: NodeJS.Timeout | null = null;
+
+  constructor(
+    private readonly descriptor: number,
+    private readonly onDropped: OnDropped,
+  ) {
+    process.once('exit', () => {
+      const neverNotified = new Int32Array(new SharedArrayBuffer(4));
+      for (let waitedMs = 0; this.#rest.length > 0 && waitedMs < EXIT_WAIT_MS;) {
+        Atomics.wait(neverNotified, 0, 0, RETRY_MS);
+        waitedMs = this.#flush() ? 0 : waitedMs + RETRY_MS;
+      }
+    });
+  }
+
+  write(line: string): void {
+    this.#lines.push(line);
+    this.#queuedBytes += Buffer.byteLength(line);
+    for (; this.#queuedBytes > MAX_UNREAD_BYTES; this.#dropped++) this.#shift();
+    if (!this.#timer) this.#flush();
+  }
+
+  #shift(): string {
+    const line = this.#lines.shift() ?? '';
+    this.#queuedBytes -= Buffer.byteLength(line);
+    return line;
+  }
+
+  /** Writes until the pipe is full. Returns whether it has written anything. */
+  #flush(): boolean {
+    let hasWritten = false;
+    this.#timer = null;
+    while (!this.#timer && this.#rest.length + this.#lines.length > 0) {
+      if (this.#rest.length === 0) this.#rest = Buffer.from(this.#shift());
+      try {
+        this.#rest = this.#rest.subarray(fs.writeSync(this.descriptor, this.#rest));
+        hasWritten = true;
+      } catch (thrown) {
+        const isFull = (thrown as NodeJS.ErrnoException).code === 'EAGAIN';
+        if (isFull) this.#timer = setTimeout(() => this.#flush(), RETRY_MS).unref();
+        // Nobody can read the line, for example because the terminal was closed.
+        else this.#rest = Buffer.alloc(0);
+      }
+    }
+    // The report waits for room, so that it does not cause another dropped line.
+    const dropped = this.#dropped;
+    if (dropped > 0 && this.#queuedBytes < MAX_UNREAD_BYTES / 2) {
+      this.#dropped = 0;
+      this.onDropped(dropped);
+    }
+    return hasWritten;
+  }
 }
 
-const MIB = 1024 * 1024;
 const STAMP = /\d{4}-\d\d-\d\dT\d\d-\d\d-\d\d\.\d{3}/;
 
 /**
@@ -117,6 +187,7 @@ export class LogFile {
   }
 
   #report(thrown: unknown, line = ''): void {
+    if (process.stderr.writableLength > MAX_UNREAD_BYTES) return;
     process.stderr.write(`raftkv: ${this.path}: ${asError(thrown).message}\n${line}`);
   }
 
