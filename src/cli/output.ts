@@ -179,6 +179,11 @@ export function hexEscaped(bytes: Buffer): string {
   return bytes.toString('hex').replaceAll(/../g, '\\x$&');
 }
 
+/** Escapes control characters, so that stored data cannot send commands to the user's terminal. */
+export function printable(text: string): string {
+  return text.replace(/\p{Cc}/gu, (control) => hexEscaped(Buffer.from(control)));
+}
+
 /** Formats a size as etcdctl does, for example as `20 kB` or `1.5 MB`. */
 export function humanBytes(bytes: number): string {
   const exponent = Math.floor((String(Math.floor(bytes)).length - 1) / 3);
@@ -223,9 +228,9 @@ export async function writeResult({ format }: Globals, json: unknown, text: Outp
   await writeOut(format === 'json' ? jsonLine(json) : text);
 }
 
-/** Writes a line to stderr. */
+/** Writes a line to stderr. It may quote keys and values. */
 export function note(line: string): void {
-  process.stderr.write(`${line}\n`);
+  process.stderr.write(`${line.replace(/[^\n\t]+/g, printable)}\n`);
 }
 
 const REDRAW_MS = 200;

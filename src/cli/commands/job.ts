@@ -1,12 +1,19 @@
 import type { ClusterClient } from '../../client/cluster-client.js';
 import { pagesOf, prefixRange } from '../../client/ranges.js';
 import type { JobStatus, TickStatus } from '../../coordination/index.js';
+import { RaftkvError } from '../../lib/errors.js';
 import { defineCommand, type Globals } from '../command.js';
 import { withClient } from '../connect.js';
-import { badArguments, commandError } from '../failure.js';
+import { badArguments, commandError, ExitCode } from '../failure.js';
 import { toggle } from '../flags.js';
-import { formatRows, type Output, terminalColumns, writeResult } from '../output.js';
-import { printable } from './lock.js';
+import {
+  formatRows,
+  note,
+  type Output,
+  printable,
+  terminalColumns,
+  writeResult,
+} from '../output.js';
 
 const NONE = '-';
 const TICK = /^\d{4}-\d\d-\d\dT[\d:.]+(Z|[+-]\d\d:\d\d)$/;
@@ -25,7 +32,7 @@ const list = defineCommand({
   examples: ['raftkv job list', 'raftkv job list billing/ -w json'],
   hasTable: true,
   async run({ args: [prefix = ''], globals }) {
-    const jobs = await withClient(globals, (client) => readJobs(client, prefix));
+    const { jobs, problems } = await withClient(globals, (client) => readJobs(client, prefix));
     const rows = jobs.map((job) => [
       printable(job.name),
       job.lastSuccess?.tick.toISOString() ?? NONE,
@@ -38,6 +45,8 @@ const list = defineCommand({
       jobs,
       globals.format === 'json' ? [] : await formatList(globals, rows),
     );
+    for (const problem of problems) note(`Error: ${printable(problem)}`);
+    return problems.length > 0 ? ExitCode.error : ExitCode.ok;
   },
 });
 
@@ -143,13 +152,20 @@ async function readJobs(client: ClusterClient, prefix: string) {
   const { jobNameOf, readJobStatus } = await loadJobs();
   const { key, rangeEnd } = prefixRange(prefix);
   const jobs = [];
+  const problems: string[] = [];
   for await (const { kvs } of pagesOf(client, key, { rangeEnd, keysOnly: true })) {
     for (const name of kvs.flatMap((kv) => jobNameOf(kv.key.toString()) ?? [])) {
-      const job = await readJobStatus(client, name);
-      if (job) jobs.push({ name, ...job });
+      try {
+        const job = await readJobStatus(client, name);
+        if (job) jobs.push({ name, ...job });
+      } catch (thrown) {
+        // Anyone who may write a key can create a job that is invalid, or too large to read.
+        if (!(thrown instanceof RaftkvError) || thrown.retryable) throw thrown;
+        problems.push(`cannot read job ${name}: ${thrown.message}`);
+      }
     }
   }
-  return jobs;
+  return { jobs, problems };
 }
 
 /** Formats a table. If the terminal is too narrow for it, each job gets a paragraph instead. */

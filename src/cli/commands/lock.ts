@@ -10,7 +10,7 @@ import { defineCommand, type Globals } from '../command.js';
 import { withLongRunningClient, writeResponse } from '../connect.js';
 import { badArguments, commandError, ExitCode, Failure } from '../failure.js';
 import { parsed, parseTtlSeconds, toggle } from '../flags.js';
-import { note, writeResult } from '../output.js';
+import { note, printable, writeResult } from '../output.js';
 import { interruption } from '../processes.js';
 import { Program } from '../program.js';
 import { keyLines } from './keys.js';
@@ -146,14 +146,6 @@ export const holder = defineCommand({
     await writeResult(globals, Object.fromEntries(fields), lines);
   },
 });
-
-/**
- * Replaces control characters, so that a lock holder cannot use its host name to send escape
- * sequences to the user's terminal.
- */
-export function printable(text: string): string {
-  return text.replace(/\p{Cc}/gu, '?');
-}
 
 export const elect = defineCommand({
   usage: 'elect <name> [proposal]',

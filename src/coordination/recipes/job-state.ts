@@ -130,9 +130,26 @@ interface Reader {
   readonly request: CallOptions;
 }
 
-const CURSOR = { time: is.number, lastTick: is.number, clusterId: is.string };
-const RECORD = { attempts: is.integerFrom(0) };
-const OUTCOME = { ...RECORD, tick: is.object };
+const isTime = (value: unknown) => typeof value === 'number' && !isNaN(toDate(value).getTime());
+const isValidDate = (value: unknown) => isTime(Number(value));
+/** The checks for the stored fields. Most fields are optional. */
+const FIELDS: Record<string, Rule['accepts']> = {
+  time: is.number.accepts,
+  lastTick: is.number.accepts,
+  nextInGap: isTime,
+  upcoming: (value) => Array.isArray(value) && value.every(isTime),
+  clusterId: is.string.accepts,
+  attempts: is.integerFrom(0).accepts,
+  host: is.string.accepts,
+  pid: is.number.accepts,
+  error: is.string.accepts,
+  tick: isValidDate,
+  startedAt: isValidDate,
+  endedAt: isValidDate,
+};
+const CURSOR = ['time', 'lastTick', 'clusterId'];
+const RECORD = ['attempts'];
+const OUTCOME = [...RECORD, 'tick'];
 const DATE_FIELDS = ['tick', 'startedAt', 'endedAt'];
 
 /** Returns the keys and the key prefixes of a job. */
@@ -263,7 +280,7 @@ function byTick<T>(prefix: string, kvs: readonly KeyValue[], convert: (kv: KeyVa
 
 const parseRecord = (kv: KeyValue) => parseStored<TickRecord>(kv, RECORD);
 
-function parseStored<T>(kv: KeyValue, required: Record<string, Rule>): Stored<T> {
+function parseStored<T>(kv: KeyValue, required: readonly string[]): Stored<T> {
   const { createRevision, modRevision } = kv;
   return { ...parse<T>(kv, required), createRevision, modRevision };
 }
@@ -272,10 +289,12 @@ const reviveDates = (field: string, value: unknown) =>
   DATE_FIELDS.includes(field) ? toDate(String(value)) : value;
 
 /** @throws CoordinationError COORDINATION_BAD_VALUE */
-function parse<T>(kv: KeyValue, required: Record<string, Rule>): T {
+function parse<T>(kv: KeyValue, required: readonly string[]): T {
   const decode = (): T => {
     const value = Object(JSON.parse(kv.value.toString(), reviveDates)) as Record<string, unknown>;
-    const isValid = Object.entries(required).every(([name, { accepts }]) => accepts(value[name]));
+    const isValid = Object.entries(FIELDS).every(([name, accepts]) =>
+      name in value ? accepts(value[name]) : !required.includes(name),
+    );
     if (!isValid) throw new Error('it was not written by a job: delete the key');
     return value as T;
   };

@@ -555,6 +555,34 @@ test('job list and job status', async () => {
   await assertFails({ 'job status invoices': [1, /there is no job invoices; `raftkv job list`/] });
 });
 
+test('job list names a job that it cannot read, and lists the others', async () => {
+  await using coordinator = node.coordinator({ namespace: 'tenants/' });
+  await coordinator.job('good', { cron: '0 0 1 1 *' }, () => 0).runNow();
+  await until('it exists', async () => /good/.test(await printed('job list tenants/')));
+  const name = 'tenants/bad\x1b[2J\n';
+  const cursor = '{"time":1,"lastTick":1,"clusterId":"1"';
+  const tick = '"tick":"2030-01-01"';
+  const run = (...args: string[]) => command(args, { environment });
+  for (const [key, value] of [
+    ['cursor', '\x1b[2J'],
+    ['cursor', `${cursor},"upcoming":[1e99]}`],
+    ['cursor', `${cursor},"nextInGap":{"toString":1}}`],
+    ['last-success', '{"attempts":1,"tick":"never"}'],
+    ['last-failure', `{"attempts":1,${tick},"endedAt":"never"}`],
+    ['last-failure', `{"attempts":1,${tick},"error":{"toString":1}}`],
+  ] as const) {
+    await run('put', `${name}/@raftkv/job/active/cursor`, `${cursor}}`);
+    await run('put', `${name}/@raftkv/job/active/${key}`, value);
+    const list = await run('job', 'list', 'tenants/');
+    assert.match(list.stdout, /tenants\/good/, value);
+    assert.match(list.stderr, /^\P{Cc}*tenants\/bad\\x1b\[2J\\x0a\P{Cc}*\n$/u, value);
+    const status = await run('job', 'status', name);
+    assert.ok(!status.stderr.includes('\x1b'), status.stderr);
+    assert.deepEqual([list.code, status.code], [1, 1]);
+    await run('del', '--prefix', name);
+  }
+});
+
 test('job run and job retry', async () => {
   await using coordinator = node.coordinator({ namespace: 'retried/', logger: silentLogger });
   const ticks: string[] = [];
