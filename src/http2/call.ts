@@ -77,7 +77,7 @@ export abstract class Call implements CallContext, SendingCall {
   readonly #begunAt: number;
 
   constructor(
-    protected readonly connection: Connection,
+    readonly connection: Connection,
     readonly id: number,
     private head: RequestHead,
     protected readonly meter: CallMeter,

@@ -3,6 +3,7 @@ import type { PeerCertificate } from 'node:tls';
 import { ConnectionBudget } from '../admission/connection-budget.js';
 import { MemoryBudget } from '../admission/memory-budget.js';
 import { GrpcServer } from '../http2/server.js';
+import type { StreamCall } from '../http2/stream-call.js';
 import { asError } from '../lib/errors.js';
 import { MAX_MESSAGE_BYTES } from '../lib/limits.js';
 import { LimitedLog } from '../lib/logger.js';
@@ -23,7 +24,7 @@ import type { ServerTls } from '../tls/port-tls.js';
 import type { JoinHandler } from './join.js';
 import type { RequestHandler } from './messages.js';
 import type { PeerOptions } from './peer.js';
-import { PeerStream } from './stream.js';
+import { type MessageStream, PeerStream } from './stream.js';
 import type { GrpcTransport } from './transport.js';
 
 /** Options for the peer port of a member, or of a replica that is not a member yet. */
@@ -212,12 +213,24 @@ function streamHandler(
       context.budget.onAuthenticated('');
       transport.getOrAddPeer(fromId).accept(stream, introduction);
     };
-    const stream = new PeerStream(call, (introduction) => void onIntroduction(introduction));
+    const stream = new PeerStream(
+      toMessageStream(call as StreamCall),
+      (introduction) => void onIntroduction(introduction),
+    );
     return {
       onMessage: (message) => stream.onMessage(message),
       onEnd: () => stream.close({ code: Status.OK, message: 'the peer ended the stream' }),
       onCancel: () => stream.onEnd('the peer closed the connection'),
     };
+  };
+}
+
+function toMessageStream(call: StreamCall): MessageStream {
+  return {
+    outgoing: call.outgoing,
+    send: (message) => call.send(message),
+    // The status would wait behind the unread messages, so close the connection instead.
+    end: (status) => (call.outgoing.bytes > 0 ? call.connection.memory.evict() : call.end(status)),
   };
 }
 

@@ -20,6 +20,8 @@ import type { PeerMeter } from './peer-meters.js';
  */
 export const MAX_OPEN_BYTES = 64 * 1024 * 1024;
 const MAX_OPEN_REQUESTS = 10_000;
+/** Replies are small, so a peer that respects these limits leaves fewer bytes unread. */
+const MAX_UNREAD_REPLY_BYTES = 8 * 1024 * 1024;
 
 /**
  * How long the other end may take to introduce itself. The time is generous because the other end
@@ -32,6 +34,8 @@ const INTRODUCTION_MS = 10_000;
  * peer to this server.
  */
 export interface MessageStream {
+  /** The messages that wait until the other end reads. `end` must discard them. */
+  readonly outgoing: { readonly bytes: number };
   send(message: Uint8Array): unknown;
   end(status: CallStatus): void;
 }
@@ -220,6 +224,12 @@ export class PeerStream {
   #send(bytes: Buffer): void {
     if (this.#peer) this.#peer.meter.sentBytes += bytes.length;
     this.stream.send(bytes);
+    if (this.stream.outgoing.bytes > this.#sent.bytes + MAX_UNREAD_REPLY_BYTES) {
+      this.close({
+        code: Status.RESOURCE_EXHAUSTED,
+        message: 'the peer does not read its replies',
+      });
+    }
   }
 }
 
@@ -230,19 +240,19 @@ export class PeerStream {
  */
 class Load {
   #requests = 0;
-  #bytes = 0;
+  bytes = 0;
 
   /** Counts a request. Returns false, without counting it, if it would exceed a limit. */
   add(sizeBytes: number): boolean {
-    const isFull = this.#requests >= MAX_OPEN_REQUESTS || this.#bytes + sizeBytes > MAX_OPEN_BYTES;
+    const isFull = this.#requests >= MAX_OPEN_REQUESTS || this.bytes + sizeBytes > MAX_OPEN_BYTES;
     if (isFull && this.#requests > 0) return false;
     this.#requests++;
-    this.#bytes += sizeBytes;
+    this.bytes += sizeBytes;
     return true;
   }
 
   remove(sizeBytes: number): void {
     this.#requests--;
-    this.#bytes -= sizeBytes;
+    this.bytes -= sizeBytes;
   }
 }
