@@ -85,6 +85,11 @@ function withoutScheme(url: string): string {
 
 /** A client that has not finished its handshake after this time is disconnected. */
 const HANDSHAKE_MS = 30_000;
+/**
+ * How many keys one connection may use. Each KeyUpdate message of TLS 1.3 makes OpenSSL derive a
+ * key outside the scheduler. Ordinary clients send one only after gigabytes of data.
+ */
+const MAX_KEYS = 1_000;
 
 /**
  * Paces TLS handshakes. Node answers a ClientHello as soon as the whole message has arrived, and
@@ -155,6 +160,12 @@ export class TlsAcceptor {
       ALPNCallback: ({ protocols }) => options.chooseProtocol(protocols) ?? undefined,
     });
     this.#server.on('secureConnection', (socket) => void this.#onSecure(socket));
+    const keyCounts = new WeakMap<Socket, number>();
+    this.#server.on('keylog', (_secret, socket) => {
+      const count = (keyCounts.get(socket) ?? 0) + 1;
+      keyCounts.set(socket, count);
+      if (count === MAX_KEYS) this.#reject(socket, 'it updates its TLS keys too often');
+    });
     this.#server.on('tlsClientError', (error, socket) =>
       this.#reject(socket, whyHandshakeFailed(error)),
     );
