@@ -73,11 +73,7 @@ const STATUSES: Readonly<
   KV_AUTH_VERIFY_ONLY: unknown('auth: token signing attempted with verify-only key'),
   KV_AUTH_OLD_REVISION: invalidArgument(EtcdError.oldAuthRevision),
   KV_NO_SPACE: { code: Status.RESOURCE_EXHAUSTED, message: EtcdError.noSpace },
-  // This is the error text of Go's gRPC library when a response is too large to send.
-  KV_REPLY_TOO_LARGE: {
-    code: Status.RESOURCE_EXHAUSTED,
-    message: 'grpc: trying to send message larger than max',
-  },
+  KV_REPLY_TOO_LARGE: { code: Status.RESOURCE_EXHAUSTED, message: ProtocolText.replyTooLarge },
   KV_CORRUPT: etcd(Status.DATA_LOSS, 'corrupt cluster'),
   KV_RESTORING: unavailable(ProtocolText.restoring),
   KV_NOT_CAPABLE: failedPrecondition(EtcdError.notCapable),
@@ -129,6 +125,9 @@ export const INVALID_AUTH_TOKEN = {
   code: Status.UNAUTHENTICATED,
   message: EtcdError.invalidAuthToken,
 };
+export const REPLY_DISCARDED = unknown(
+  'raftkv: the write was applied, but its response is too large for the memory of this member',
+);
 export const LEADER_TRANSFER_TIMEOUT = unknown(
   'etcdserver: request timed out, leader transfer took too long',
 );

@@ -48,6 +48,8 @@ export interface ClientServiceOptions {
   readonly maxTxnOps?: number | undefined;
   /** The maximum size of a request that is written to the Raft log. */
   readonly maxRequestBytes?: number;
+  /** See `Mvcc.maxReplyBytes`. */
+  readonly maxReplyBytes?: number;
   /** The interval of progress notifications, for watches that request them. */
   readonly watchProgressIntervalMs?: number;
   /** The cost factor for hashing passwords. It corresponds to etcd's `--bcrypt-cost`. */
@@ -78,6 +80,7 @@ export function clientServices(
     tracing,
     maxTxnOps,
     maxRequestBytes = defaultMemberOptions.maxRequestBytes,
+    maxReplyBytes = Infinity,
     watchProgressIntervalMs = DEFAULT_PROGRESS_INTERVAL_MS,
     passwordCost,
     slowRequestMs = Infinity,
@@ -94,6 +97,7 @@ export function clientServices(
   const watchOptions: WatchServiceOptions = {
     progressIntervalMs: watchProgressIntervalMs,
     fragmentBytes: new ReceiveLimit(maxRequestBytes).bytes,
+    maxReplyBytes,
     clock,
     random,
   };

@@ -1,4 +1,6 @@
 import { SystemClock } from '../lib/clock.js';
+import { ProtocolText } from '../rpc/status.js';
+import { ClientError } from './errors.js';
 import type { Bytes, CallOptions, GetRequestOptions, GetResponse, KeyValue } from './types.js';
 
 export function toBuffer(bytes: Bytes): Buffer {
@@ -57,6 +59,18 @@ export function nextPageKeys(
   return Math.ceil(Math.min(keys * MAX_PAGE_GROWTH, bySize, byTime, most));
 }
 
+/** Reads a page of `keys` keys, or of fewer if the response would be too large for the member. */
+export async function readPage<T>(keys: number, read: (limit: number) => Promise<T>): Promise<T> {
+  try {
+    return await read(keys);
+  } catch (thrown) {
+    const isTooLarge =
+      thrown instanceof ClientError && thrown.message === ProtocolText.replyTooLarge;
+    if (!isTooLarge || keys <= 1) throw thrown;
+    return readPage(Math.ceil(keys / MAX_PAGE_GROWTH), read);
+  }
+}
+
 /** The part of a client that {@link pagesOf} needs. @experimental */
 export interface RangeReader {
   /** See {@link Client.get}. */
@@ -80,10 +94,8 @@ export async function* pagesOf(
   let left = options.limit || Infinity;
   for (let keys = Math.min(FIRST_PAGE_KEYS, maxPageKeys); ;) {
     const sentAt = clock.now();
-    const page = await client.get(
-      from,
-      { ...options, rangeEnd, revision, limit: Math.min(keys, left) },
-      call,
+    const page = await readPage(Math.min(keys, left), (limit) =>
+      client.get(from, { ...options, rangeEnd, revision, limit }, call),
     );
     const elapsedMs = clock.now() - sentAt;
     yield page;

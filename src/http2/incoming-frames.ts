@@ -375,7 +375,7 @@ export class FrameReader {
   }
 
   #keep(bytes: Buffer, from: number, size: number): void {
-    this.#partial = Buffer.allocUnsafe(size);
+    this.#partial = Buffer.allocUnsafeSlow(size);
     this.#partialBytes = bytes.copy(this.#partial, 0, from);
   }
 

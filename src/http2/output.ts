@@ -1,5 +1,6 @@
 import { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
+import { unpooled } from '../lib/buffer-pool.js';
 import {
   type ErrorCode,
   Flag,
@@ -105,8 +106,7 @@ export class Output {
       const frames = block.bytes.subarray(from, block.free);
       // If the stream has to buffer a small write, give it a copy. Otherwise those few bytes would
       // keep the whole block in memory until the other end reads them.
-      const isCopied = this.#stream.writableLength > 0 && frames.length < MIN_LEFT_BYTES;
-      this.#stream.write(isCopied ? Buffer.from(frames) : frames);
+      this.#stream.write(this.#stream.writableLength > 0 ? unpooled(frames) : frames);
       // An empty write buffer means that the operating system has already copied the bytes, so this
       // part of the block can be reused.
       if (this.#stream instanceof Socket && this.#stream.writableLength === 0) block.free = from;

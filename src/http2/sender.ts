@@ -1,5 +1,6 @@
 import Denque from 'denque';
 import type { ConnectionMemory } from '../admission/memory-budget.js';
+import { unpooled } from '../lib/buffer-pool.js';
 import type { CallStatus } from '../rpc/handlers.js';
 import {
   ConnectionError,
@@ -322,7 +323,7 @@ export class Outgoing {
     } else {
       this.#joined = null;
       parts.push({ bytes: prefix, end: prefix.length });
-      parts.push({ bytes: message, end: message.length });
+      parts.push({ bytes: unpooled(message), end: message.length });
     }
     this.bytes += prefix.length + message.length;
   }

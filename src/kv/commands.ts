@@ -1,3 +1,4 @@
+import { BufferPool } from '../lib/buffer-pool.js';
 import { asError } from '../lib/errors.js';
 import { Member } from '../rpc/generated/raftkv.store.js';
 import { MalformedMessageError } from '../rpc/wire.js';
@@ -93,6 +94,9 @@ const CREDENTIALS_BYTES = 12;
 const TRUSTED_BIT = 0x40;
 const CREDENTIALS_BIT = 0x80;
 
+/** A command can wait for a leader for seconds. */
+const commandPool = new BufferPool();
+
 /** @param caller if the caller is a user, `caller.revision` must not be null */
 export function encodeCommand(
   kind: CommandKind,
@@ -104,7 +108,7 @@ export function encodeCommand(
   const isNamed = caller !== null && caller !== TRUSTED;
   const name = isNamed ? Buffer.from(caller.user) : null;
   const start = COMMAND_HEADER_BYTES + (name === null ? 0 : CREDENTIALS_BYTES + name.length);
-  const bytes = Buffer.allocUnsafe(start + request.length);
+  const bytes = commandPool.allocUnsafe(start + request.length);
   bytes.writeUInt8(
     kind | (isNamed ? CREDENTIALS_BIT : 0) | (caller === TRUSTED ? TRUSTED_BIT : 0),
     0,

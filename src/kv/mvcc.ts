@@ -69,6 +69,11 @@ export class Mvcc {
      * raises it.
      */
     public compactRevision: number,
+    /**
+     * The largest response that this member has the memory to build. It can differ between members,
+     * so it must not influence what a command changes.
+     */
+    readonly maxReplyBytes = Infinity,
   ) {
     this.#revision = revision;
   }

@@ -124,7 +124,8 @@ export function openRange(mvcc: Mvcc, request: RangeRequest): SteppedRange {
     return new CompleteRead({ revision: mvcc.revision, body: readOne(mvcc, request, at) });
   }
   const budget = new StepBudget(0);
-  const read = new RangeRead(mvcc, request, at, new ReplyLimit(MAX_REPLY_BYTES), budget);
+  const limit = new ReplyLimit(Math.min(MAX_REPLY_BYTES, mvcc.maxReplyBytes));
+  const read = new RangeRead(mvcc, request, at, limit, budget);
   return new PinnedRead(mvcc, budget, read.run(), read.minKeys);
 }
 
@@ -194,6 +195,8 @@ class RangeRead {
   readonly #indexCount: number | null = null;
   #scanCount = 0;
   #selected: SelectedKey[] = [];
+  /** The size of the values that were added to `#selected` since it was last sorted. */
+  #unsortedBytes = 0;
   /**
    * The response so far consists of the encoded parts in #parts, followed by the keys in #kvs. Keys
    * are merged into parts because one object per key would keep the garbage collector busy.
@@ -292,6 +295,8 @@ class RangeRead {
     const selected = this.#selected;
     const { limit } = this.request;
     if (limit <= 0 || limit > MAX_INSERTED_KEYS) {
+      if (typeof sortBy !== 'number') this.#unsortedBytes += sortBy.length;
+      this.limit.checkSorted(this.#unsortedBytes);
       selected.push({ key, history, sortBy });
       return;
     }
@@ -334,6 +339,7 @@ class RangeRead {
     const compare = (a: SelectedKey, b: SelectedKey): number => this.#compare(a.sortBy, b.sortBy);
     const sorted = yield* sortInSteps(this.#selected, compare, this.budget);
     this.#selected = limit > 0 ? sorted.slice(0, limit + 1) : sorted;
+    this.#unsortedBytes = 0;
   }
 
   /** Adds a key to the response, unless the response has reached the request's limit. */
@@ -343,13 +349,14 @@ class RangeRead {
     const kv = readKeyValue(this.mvcc, this.request, key, history, position);
     this.limit.spend(kv.length + FIELD_BYTES);
     this.budget.spend(kv.length);
+    this.#addedKeys++;
+    if (this.limit.isDiscarded) return;
     if (this.#kvsBytes >= ENCODE_AFTER_BYTES || this.#kvs.length >= ENCODE_AFTER_KEYS) {
       this.#parts.push(encodeRangeBody(this.#kvs.splice(0), false, 0));
       this.#kvsBytes = 0;
     }
     this.#kvs.push(kv);
     this.#kvsBytes += kv.length;
-    this.#addedKeys++;
   }
 }
 

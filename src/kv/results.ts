@@ -28,18 +28,35 @@ export const MAX_TXN_REPLY_BYTES = 128 * 1024 * 1024;
 /** The maximum number of bytes that the tag and the length prefix of a protobuf field take. */
 export const FIELD_BYTES = 6;
 
+/** The body of a write that was applied, but whose response exceeds `Mvcc.maxReplyBytes`. */
+export const DISCARDED_BODY = Buffer.alloc(0);
+
 /** Limits the size of a response while it is built. */
 export class ReplyLimit {
-  #left: number;
+  #bytes = 0;
 
-  constructor(private readonly limitBytes: number) {
-    this.#left = limitBytes;
+  /** @param keptBytes for a write, the size above which its response is counted but not built */
+  constructor(
+    private readonly limitBytes: number,
+    private readonly keptBytes?: number,
+  ) {}
+
+  get isDiscarded(): boolean {
+    return this.#bytes > (this.keptBytes ?? Infinity);
   }
 
   /** @throws KvError KV_REPLY_TOO_LARGE */
   spend(bytes: number): void {
-    this.#left -= bytes;
-    if (this.#left >= 0) return;
+    this.#check((this.#bytes += bytes));
+  }
+
+  /** Limits the values that a read holds for sorting. @throws KvError KV_REPLY_TOO_LARGE */
+  checkSorted(bytes: number): void {
+    if (this.keptBytes === undefined) this.#check(bytes);
+  }
+
+  #check(bytes: number): void {
+    if (bytes <= this.limitBytes) return;
     throw new KvError(
       'KV_REPLY_TOO_LARGE',
       `the response would be larger than ${this.limitBytes} bytes`,

@@ -36,6 +36,8 @@ import { costOfWrite, type Write, type WriteCost } from './txn-cost.js';
 export interface KvStateMachineOptions {
   /** Size of the cache for values that were read from the store. */
   readonly cacheBytes?: number | undefined;
+  /** See `Mvcc.maxReplyBytes`. */
+  readonly maxReplyBytes?: number;
   /** See `loadIndex`. */
   readonly requireMemory?: ((bytes: number) => void) | undefined;
   /**
@@ -101,7 +103,14 @@ export class KvStateMachine {
     const totals = { count: state.revisionRecords, bytes, largestBytes };
     const { cacheBytes = CACHE_BYTES, onDamage = (error: Error) => error } = options;
     const records = new RevisionStore(chunks, state.revision, totals, cacheBytes, onDamage);
-    const mvcc = new Mvcc(index, records, leases, state.revision, state.compactRevision);
+    const mvcc = new Mvcc(
+      index,
+      records,
+      leases,
+      state.revision,
+      state.compactRevision,
+      options.maxReplyBytes,
+    );
     const restore = new RestoreTable(state.upload, state.timelineRestores, leases);
     return new KvStateMachine(store, state, mvcc, { members, auth, alarms, restore }, onDamage);
   }

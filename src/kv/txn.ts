@@ -13,7 +13,7 @@ import { type KeyHistory, visitInSteps } from './key-index.js';
 import { NO_LEASE } from './lease-table.js';
 import type { Mvcc } from './mvcc.js';
 import { PinnedRead, readRange, type SteppedRange } from './range.js';
-import { FIELD_BYTES, MAX_TXN_REPLY_BYTES, ReplyLimit } from './results.js';
+import { DISCARDED_BODY, FIELD_BYTES, MAX_TXN_REPLY_BYTES, ReplyLimit } from './results.js';
 import { StepBudget, type Steps } from './steps.js';
 import { refusalOfTxn, withinByteLimit } from './txn-cost.js';
 import { DeleteRangeBody, encodePutBody, TxnBody } from './wire/responses.js';
@@ -42,8 +42,9 @@ export function* runTxn(mvcc: Mvcc, request: TxnRequest, budget: StepBudget): St
   mvcc.counts.txns++;
   const branch = yield* selectBranch(mvcc, request, mvcc.revision, budget);
   checkOperations(mvcc, branch, mvcc);
-  const body = yield* execute(mvcc, branch, new ReplyLimit(MAX_TXN_REPLY_BYTES), budget);
-  return yield* body.finish();
+  const limit = new ReplyLimit(MAX_TXN_REPLY_BYTES, mvcc.maxReplyBytes);
+  const body = yield* execute(mvcc, branch, limit, budget);
+  return limit.isDiscarded ? DISCARDED_BODY : yield* body.finish();
 }
 
 /**
@@ -153,7 +154,7 @@ function* execute(
       if (budget.isOver) yield;
       const response = yield* executeOperation(mvcc, operation, limit, budget);
       // The header contains the revision after the operation, so the operation must run first.
-      body.addResponse(operation.case, mvcc.visibleRevision, response);
+      if (!limit.isDiscarded) body.addResponse(operation.case, mvcc.visibleRevision, response);
     }
   }
   return body;
@@ -205,7 +206,7 @@ function* readOnlyTxn(
   start: Revisions,
   budget: StepBudget,
 ): Steps<Buffer> {
-  const limit = new ReplyLimit(MAX_TXN_REPLY_BYTES);
+  const limit = new ReplyLimit(Math.min(MAX_TXN_REPLY_BYTES, mvcc.maxReplyBytes));
   const begin = (operations: readonly RequestOp[]): Steps<Buffer>[] =>
     operations.flatMap(({ request: one }) =>
       one?.case === 'requestRange'
@@ -267,7 +268,7 @@ export function* deleteRange(
   mvcc: Mvcc,
   request: DeleteRangeRequest,
   budget: StepBudget,
-  limit = new ReplyLimit(MAX_TXN_REPLY_BYTES),
+  limit = new ReplyLimit(MAX_TXN_REPLY_BYTES, mvcc.maxReplyBytes),
 ): Steps<Buffer> {
   mvcc.counts.deletes++;
   const body = new DeleteRangeBody();
@@ -279,7 +280,7 @@ export function* deleteRange(
       const kv = mvcc.readNewest(history);
       limit.spend(kv.length + FIELD_BYTES);
       budget.spend(kv.length, 0);
-      body.addPrevKv(kv);
+      if (!limit.isDiscarded) body.addPrevKv(kv);
     }
     mvcc.delete(key, history);
     deleted++;
@@ -297,5 +298,5 @@ export function* deleteRange(
       budget,
     );
   }
-  return yield* body.finish(deleted);
+  return limit.isDiscarded ? DISCARDED_BODY : yield* body.finish(deleted);
 }

@@ -26,3 +26,11 @@ export class BufferPool {
     return this.#block.subarray(start, this.#usedBytes);
   }
 }
+
+/**
+ * Returns `bytes`, or a copy if they would keep a much larger buffer in memory, such as a block of
+ * Node's shared pool. Use it for bytes that wait for as long as a client chooses.
+ */
+export function unpooled(bytes: Uint8Array): Uint8Array {
+  return bytes.buffer.byteLength <= 2 * bytes.length ? bytes : new Uint8Array(bytes);
+}

@@ -77,7 +77,7 @@ export async function openMemberDisk(
     raftStore.generation,
     await KvStateMachine.open(NO_DATA),
     logger,
-    { cacheBytes: options.tuning?.cacheBytes, requireMemory: options.requireMemory },
+    { ...options.tuning, requireMemory: options.requireMemory },
   );
   const close = () => keySpace.close().finally(() => raftStore.close());
   try {

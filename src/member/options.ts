@@ -20,6 +20,8 @@ export interface Tuning {
   readonly maxUnflushedBytes?: number;
   /** See CACHE_BYTES. */
   readonly cacheBytes?: number;
+  /** See `Mvcc.maxReplyBytes`. */
+  readonly maxReplyBytes?: number;
   /** See MIN_FREED_BYTES. */
   readonly minFreedLogBytes?: number;
   /** See MANIFEST_GROWTH_BYTES. */

@@ -75,6 +75,8 @@ export const EtcdError = {
  * codes for this. The receiver may run an earlier release, so these texts must never change.
  */
 export const ProtocolText = {
+  /** The text of Go's gRPC library. */
+  replyTooLarge: 'grpc: trying to send message larger than max',
   /** A write was not executed, because `raftkv snapshot restore` is in progress. */
   restoring: 'raftkv: a backup is being restored, try again later',
   /** A step of a restore was refused. A colon and the reason may follow. */

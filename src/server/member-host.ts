@@ -187,7 +187,7 @@ function clientBudget(config: ServerConfig, member: Member, logger: Logger): Mem
 
 /** `Required` ensures that a new option of the member cannot silently keep its default. */
 function memberOptions(config: ServerConfig, identity: NewIdentity): Required<MemberOptions> {
-  const { keyBytes, bufferScale } = heapLimits();
+  const { keyBytes, replyBytes, bufferScale } = heapLimits();
   const scaled = (bytes: number) => Math.floor(bufferScale * bytes);
   return {
     ...identity,
@@ -207,7 +207,11 @@ function memberOptions(config: ServerConfig, identity: NewIdentity): Required<Me
     comparison: config.comparison,
     reserveBytes: MIN_FREE_BYTES,
     maxMemoryBytes: keyBytes,
-    tuning: { cacheBytes: scaled(CACHE_BYTES), maxUnflushedBytes: scaled(MAX_UNFLUSHED_BYTES) },
+    tuning: {
+      cacheBytes: scaled(CACHE_BYTES),
+      maxUnflushedBytes: scaled(MAX_UNFLUSHED_BYTES),
+      maxReplyBytes: replyBytes,
+    },
     raft: {
       maxAppendBytes: defaultRaftOptions.maxAppendBytes,
       maxInflightAppends: defaultRaftOptions.maxInflightAppends,

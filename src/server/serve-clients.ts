@@ -6,6 +6,7 @@ import { type ClientServiceOptions, clientServices } from '../api/services.js';
 import { ScheduledBackups } from '../backup/schedule.js';
 import { openBackupStore } from '../backup/stores/location.js';
 import { ConfigError } from '../config/errors.js';
+import { heapLimits } from '../config/heap.js';
 import { SystemClock } from '../lib/clock.js';
 import { asError } from '../lib/errors.js';
 import { type Logger, RoutineWarning } from '../lib/logger.js';
@@ -112,6 +113,7 @@ async function openServices(startup: Startup, member: Member, audit: AuditLog | 
   return clientServices(member, logger, {
     maxTxnOps: config.maxTxnOps,
     maxRequestBytes: config.maxRequestBytes,
+    maxReplyBytes: heapLimits().replyBytes,
     watchProgressIntervalMs: config.watchProgressNotifyIntervalMs,
     passwordCost: config.passwordCost,
     slowRequestMs: config.warningUnaryRequestDurationMs,

@@ -1,4 +1,5 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
+import { unpooled } from '../../lib/buffer-pool.js';
 import { GrowingBuffer } from '../../lib/growing-buffer.js';
 import type { Logger } from '../../lib/logger.js';
 import type { CallMeters } from '../../rpc/call-meters.js';
@@ -261,7 +262,7 @@ function toServerStream(method: Method, call: GatewayCall): ServerStream {
       if (call.isOver) return true;
       call.meter.onSent(message.length);
       if (!response.headersSent) response.writeHead(200, HEADERS);
-      return writer.write(message.length, toLine(message), call.budget.hadRoom);
+      return writer.write(message.length, toLine(unpooled(message)), call.budget.hadRoom);
     },
     hasRoom(bytes) {
       if (call.isOver || call.budget.hasRoom(bytes)) return true;

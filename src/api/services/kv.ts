@@ -6,6 +6,7 @@ import {
   checkTxn,
 } from '../../kv/checks.js';
 import { CommandKind } from '../../kv/commands.js';
+import { DISCARDED_BODY } from '../../kv/results.js';
 import type { Logger } from '../../lib/logger.js';
 import type { Done, KvResult, MemberApi } from '../../member/api.js';
 import { KVService } from '../../rpc/generated/etcdserverpb.js';
@@ -17,7 +18,7 @@ import {
   type UnaryReply,
 } from '../../rpc/handlers.js';
 import type { Method } from '../../rpc/service.js';
-import { toStatus } from '../errors.js';
+import { REPLY_DISCARDED, toStatus } from '../errors.js';
 import type { ResponseEncoder } from './handler.js';
 import { rangeStreamHandler } from './range-stream.js';
 
@@ -83,7 +84,9 @@ export function kvService(
   const responder =
     (reply: UnaryReply): Done<KvResult> =>
     (error, result) => {
-      if (result) {
+      if (result?.body === DISCARDED_BODY) {
+        reply(REPLY_DISCARDED);
+      } else if (result) {
         reply(null, encoder.encode(result.revision, result.body));
       } else {
         reply(

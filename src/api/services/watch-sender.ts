@@ -1,5 +1,6 @@
 import { SMALL_RESPONSE_BYTES } from '../../admission/memory-budget.js';
 import { encodeWatchNotice, type WatchNotice } from '../../kv/wire/watch.js';
+import { unpooled } from '../../lib/buffer-pool.js';
 import { Condition } from '../../lib/condition.js';
 import type { KeyChange, Watch } from '../../member/api.js';
 import type { CallStatus, ServerStream } from '../../rpc/handlers.js';
@@ -34,6 +35,7 @@ export interface SenderContext {
   readonly encoder: ResponseEncoder;
   readonly responses: EventResponses;
   readonly whole: WholeResponses;
+  readonly maxReplyBytes: number;
 }
 
 /** The state of a watch that `WatchSender` needs in order to send the watch's events. */
@@ -59,7 +61,7 @@ interface Transfer {
   /** All parts have been collected and are waiting to be joined. */
   isComplete: boolean;
   /** Replies to watch requests. They are held back until the transfer ends. */
-  readonly notices: Buffer[];
+  readonly notices: Uint8Array[];
 }
 
 /** Sends the responses of one watch stream, as fast as the client reads them. */
@@ -142,7 +144,7 @@ export class WatchSender {
     if (this.isBusy) this.#unreadNoticeBytes += response.length + UNREAD_NOTICE_BYTES;
     if (this.#unreadNoticeBytes > MAX_UNREAD_NOTICE_BYTES) this.end(UNREAD);
     else if (this.#transfer === null) this.#send(response);
-    else this.#transfer.notices.push(response);
+    else this.#transfer.notices.push(unpooled(response));
   }
 
   /**
@@ -203,10 +205,11 @@ export class WatchSender {
     const part = responses.eventsField(events, watch.prevKv);
     transfer.parts.push(part);
     transfer.bytes += part.length;
-    if (transfer.bytes > MAX_WHOLE_RESPONSE_BYTES) {
+    const maxBytes = Math.min(MAX_WHOLE_RESPONSE_BYTES, this.context.maxReplyBytes);
+    if (transfer.bytes > maxBytes) {
       watch.cancel(
         `etcdserver: the events of revision ${revision} are larger than ` +
-          `${MAX_WHOLE_RESPONSE_BYTES} bytes; create the watch with the fragment option`,
+          `${maxBytes} bytes; create the watch with the fragment option`,
       );
     } else if (!isPartial) {
       this.#sendWhole(transfer, revision);
@@ -265,7 +268,7 @@ export class WatchSender {
     this.#resumeWaiting();
   }
 
-  #send(response: Buffer): void {
+  #send(response: Uint8Array): void {
     if (!this.stream.send(response)) this.#isBlocked = true;
   }
 

@@ -42,6 +42,7 @@ export interface WatchServiceOptions {
   readonly progressIntervalMs: number;
   /** If a watch has the `fragment` option, responses larger than this are split. */
   readonly fragmentBytes: number;
+  readonly maxReplyBytes: number;
   readonly clock: Clock;
   readonly random: Random;
 }
@@ -51,7 +52,13 @@ export function watchService(
   member: MemberApi,
   encoder: ResponseEncoder,
   logger: Logger,
-  { progressIntervalMs: intervalMs, fragmentBytes, clock, random }: WatchServiceOptions,
+  {
+    progressIntervalMs: intervalMs,
+    fragmentBytes,
+    maxReplyBytes,
+    clock,
+    random,
+  }: WatchServiceOptions,
 ): ServiceTable {
   const responses = new EventResponses(encoder, fragmentBytes);
   const whole = new WholeResponses(member.scheduler);
@@ -62,6 +69,7 @@ export function watchService(
       encoder,
       responses,
       whole,
+      maxReplyBytes,
       logger,
       clock,
       progressIntervalMs,

@@ -1,7 +1,7 @@
 import { buffer } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { keyOf } from '../../client/messages.js';
-import { FIRST_PAGE_KEYS, nextPageKeys } from '../../client/ranges.js';
+import { FIRST_PAGE_KEYS, nextPageKeys, readPage } from '../../client/ranges.js';
 import { wholeNumber } from '../../config/option.js';
 import { IS_WINDOWS } from '../../lib/files.js';
 import {
@@ -133,9 +133,9 @@ const get = defineCommand({
     await withClient(globals, async (client) => {
       for (;;) {
         const sentAt = performance.now();
-        const response = await client.call(KVService.Range, part, {
-          requireLeader: !range.serializable,
-        });
+        const read = (limit: number) =>
+          client.call(KVService.Range, { ...part, limit }, { requireLeader: !range.serializable });
+        const response = await (isPaged ? readPage(part.limit, read) : read(part.limit));
         const elapsedMs = performance.now() - sentAt;
         const { header, kvs, count, more } = response;
         hasKeys ||= range.countOnly ? count > 0 : kvs.length > 0;

@@ -10,7 +10,7 @@ import { isMultiGet, isSerializableTxn } from '../../kv/txn.js';
 import { asError } from '../../lib/errors.js';
 import type { RaftNode } from '../../raft/node.js';
 import type { RangeRequest, TxnRequest } from '../../rpc/generated/etcdserverpb.js';
-import { type CallBudget, MEMBER_BUDGET } from '../../rpc/handlers.js';
+import { MEMBER_BUDGET } from '../../rpc/handlers.js';
 import type { AppliedWaiters } from '../apply/applied-waiters.js';
 import type { Applier } from '../apply/applier.js';
 import { type Done, promised, type RequestContext } from '../calls.js';
@@ -336,7 +336,7 @@ export class Queries {
         // admission while it is open, because an open read delays compaction.
         const { admission, clock } = this.context;
         const ticket = admission.lanes.longLists.tryEnter(call, 1, clock.now());
-        if (ticket) return this.#stepThrough(read, budget, done, ticket);
+        if (ticket) return this.#stepThrough(read, ticket, call, done, open);
       }
       read.close();
       if (result) budget.whenRoom(() => this.#begin(call, workClass, done, open));
@@ -358,7 +358,7 @@ export class Queries {
       }
       this.applier.read((kv) => {
         const read = opened(open, kv, done);
-        if (read) this.#stepThrough(read, budget, done, ticket);
+        if (read) this.#stepThrough(read, ticket, call, done, open);
         else ticket.leave(false);
       });
     };
@@ -366,15 +366,26 @@ export class Queries {
   }
 
   /** Runs steps until the read ends or its caller has gone away. */
-  #stepThrough(read: SteppedRange, budget: CallBudget, done: Done<KvResult>, ticket: Ticket): void {
+  #stepThrough(
+    read: SteppedRange,
+    ticket: Ticket,
+    call: RequestContext,
+    done: Done<KvResult>,
+    open: OpenRead,
+  ): void {
+    const { budget = MEMBER_BUDGET } = call;
     const { scheduler } = this.context;
     const large = this.#large;
     const resume = (): void => scheduler.defer('reads', budget.owner, step);
+    let isNewlyLarge = false;
     const step: Task = () => {
-      if (budget.isCancelled) read.close();
-      const result = budget.isCancelled ? undefined : stepped(read, done, scheduler.wholeTurn());
+      // The response of the previous large read may have taken the room that this read began with.
+      const mustRestart = isNewlyLarge && !budget.hasRoom(Infinity);
+      const isOver = budget.isCancelled || mustRestart;
+      if (isOver) read.close();
+      const result = isOver ? undefined : stepped(read, done, scheduler.wholeTurn());
       if (result === null) {
-        const isNewlyLarge = (read.readBytes ?? 0) > LARGE_READ_BYTES && large[0] !== resume;
+        isNewlyLarge = (read.readBytes ?? 0) > LARGE_READ_BYTES && large[0] !== resume;
         return !isNewlyLarge || large.push(resume) === 1;
       }
       if (large[0] === resume) {
@@ -383,6 +394,7 @@ export class Queries {
       }
       ticket.leave(true);
       if (result) done(null, result);
+      else if (mustRestart) this.#beginLong(call, done, open);
       return false;
     };
     resume();

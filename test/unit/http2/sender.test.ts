@@ -1,9 +1,10 @@
 import assert from 'node:assert/strict';
-import { test } from 'node:test';
+import { Duplex } from 'node:stream';
+import { mock, test } from 'node:test';
 import { Output, OutputPool } from '../../../src/http2/output.js';
 import { ReplyHeaders } from '../../../src/http2/reply-headers.js';
 import { type Outgoing, Sender, type SendingCall } from '../../../src/http2/sender.js';
-import { heapBytes } from '../api/heap.js';
+import { bufferBytes, heapBytes } from '../api/heap.js';
 import { duplexPair, message } from './raw-client.js';
 
 test('a larger connection window does not visit calls that wait for the window of their own stream', () => {
@@ -79,4 +80,29 @@ test('many small messages that the client does not read take little more memory 
   }
   assert.deepEqual(taken, all);
   far.destroy();
+});
+
+test('a queued message does not keep the larger buffer that it is a part of', () => {
+  const sender = new Sender(new Output(duplexPair()[0], new OutputPool()), new ReplyHeaders());
+  sender.onInitialWindow(0, []);
+  const outgoing = sender.open();
+  const call: SendingCall = { id: 1, isStream: true, outgoing, onFlushed() {}, onFinished() {} };
+  const before = bufferBytes();
+  for (let i = 0; i < 1_000; i++) sender.send(call, Buffer.alloc(65_536).subarray(0, 1_100));
+  assert.ok(bufferBytes() - before < 2 * outgoing.bytes);
+});
+
+test('frames that wait in the socket do not keep the blocks that they were written to', () => {
+  const stream = new Duplex({ read() {}, write() {} });
+  stream.write('this write never ends');
+  const write = mock.method(stream, 'write');
+  const output = new Output(stream, new OutputPool());
+  for (const size of [8, 5_000]) {
+    output.frame(0, 0, 1, Buffer.alloc(size));
+    output.flush();
+  }
+  const kept = write.mock.calls.map(
+    ({ arguments: [frames] }) => (frames as Buffer).buffer.byteLength,
+  );
+  assert.deepEqual(kept, [17, 5_009]);
 });

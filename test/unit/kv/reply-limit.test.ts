@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { CommandKind } from '../../../src/kv/commands.js';
 import type { KvError } from '../../../src/kv/errors.js';
-import { MAX_TXN_REPLY_BYTES } from '../../../src/kv/results.js';
+import { DISCARDED_BODY, MAX_TXN_REPLY_BYTES } from '../../../src/kv/results.js';
 import {
   DeleteRangeRequest,
   PutRequest,
@@ -20,8 +20,8 @@ const TIMES = Math.floor(MAX_TXN_REPLY_BYTES / (KEYS * (MIB + 32)));
 const range = get('k', ALL);
 const times = (count: number): RequestOp[] => Array.from({ length: count }, () => range);
 
-async function filled(keys = KEYS): Promise<Driver> {
-  const driver = await Driver.start();
+async function filled(keys = KEYS, maxReplyBytes = Infinity): Promise<Driver> {
+  const driver = await Driver.start({ maxReplyBytes });
   for (let i = 0; i < keys; i++) {
     driver.done(CommandKind.put, PutRequest.encode({ key: `k${i}`, value: Buffer.alloc(MIB, i) }));
   }
@@ -68,4 +68,14 @@ test('the limit also applies to a deletion with prev_kv', async () => {
   const request = DeleteRangeRequest.encode({ ...ALL, prevKv: true });
   assert.equal(driver.refused(CommandKind.deleteRange, request), 'KV_REPLY_TOO_LARGE');
   assert.equal(driver.machine.liveKeys, MAX_TXN_REPLY_BYTES / MIB);
+});
+
+test('a member with little memory applies and rejects the same writes as any other', async () => {
+  const driver = await filled(KEYS, 2 * MIB);
+  const txn = (...reads: RequestOp[]) => TxnRequest.encode({ success: [put('x'), ...reads] });
+  assert.equal(driver.refused(CommandKind.txn, txn(...times(TIMES + 1))), 'KV_REPLY_TOO_LARGE');
+  assert.equal(driver.machine.liveKeys, KEYS);
+  const limited = get('k', { ...ALL, limit: KEYS - 1 });
+  assert.equal(driver.done(CommandKind.txn, txn(...times(TIMES), limited)).body, DISCARDED_BODY);
+  assert.equal(driver.machine.liveKeys, KEYS + 1);
 });

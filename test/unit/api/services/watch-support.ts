@@ -146,6 +146,7 @@ export async function watchedMember() {
       encoder,
       responses,
       whole,
+      maxReplyBytes: Infinity,
       logger: silentLogger,
       clock,
       progressIntervalMs: PROGRESS_MS,
