@@ -126,7 +126,8 @@ export const INVALID_AUTH_TOKEN = {
   message: EtcdError.invalidAuthToken,
 };
 export const REPLY_DISCARDED = unknown(
-  'raftkv: the write was applied, but its response is too large for the memory of this member',
+  'raftkv: the request was executed, but its response is too large for the memory of this ' +
+    'member; read the keys to learn the outcome',
 );
 export const LEADER_TRANSFER_TIMEOUT = unknown(
   'etcdserver: request timed out, leader transfer took too long',

@@ -68,8 +68,14 @@ const MIB = 1024 * 1024;
 /** How many bytes of log lines may wait for the reader of a full pipe. */
 const MAX_UNREAD_BYTES = 8 * MIB;
 const RETRY_MS = 10;
-/** At its exit, the process waits for the reader until that has read nothing for this long. */
+/**
+ * How long an exit waits for a reader that reads nothing. After a failure, it also limits the wait
+ * for a slow reader, because the watchdog of exit.ts soon kills the process.
+ */
 const EXIT_WAIT_MS = 3_000;
+const STOP_WAIT_MS = 30_000;
+/** The reason for the exit, and a report of dropped lines that may follow it. */
+const LAST_LINES = 2;
 
 /**
  * Writes to stdout or stderr without waiting for a full pipe. If too many lines are unread, the
@@ -87,13 +93,21 @@ class StandardStream {
     private readonly descriptor: number,
     private readonly onDropped: OnDropped,
   ) {
-    process.once('exit', () => {
-      const neverNotified = new Int32Array(new SharedArrayBuffer(4));
-      for (let waitedMs = 0; this.#rest.length > 0 && waitedMs < EXIT_WAIT_MS;) {
-        Atomics.wait(neverNotified, 0, 0, RETRY_MS);
-        waitedMs = this.#flush() ? 0 : waitedMs + RETRY_MS;
-      }
-    });
+    process.once('exit', (code) => this.#finish(code === 0 ? STOP_WAIT_MS : EXIT_WAIT_MS));
+  }
+
+  /** Waits for a slow reader. After `limitMs`, it drops all but the last lines. */
+  #finish(limitMs: number): void {
+    const neverNotified = new Int32Array(new SharedArrayBuffer(4));
+    let readAt = performance.now();
+    let dropAt = readAt + limitMs;
+    while (this.#rest.length > 0 && performance.now() - readAt < EXIT_WAIT_MS) {
+      Atomics.wait(neverNotified, 0, 0, RETRY_MS);
+      if (this.#flush()) readAt = performance.now();
+      if (readAt < dropAt) continue;
+      for (; this.#lines.length > LAST_LINES; this.#dropped++) this.#shift();
+      dropAt = Infinity;
+    }
   }
 
   write(line: string): void {

@@ -94,7 +94,7 @@ const CREDENTIALS_BYTES = 12;
 const TRUSTED_BIT = 0x40;
 const CREDENTIALS_BIT = 0x80;
 
-/** A command can wait for a leader for seconds. */
+/** A command can wait for a leader, and must not keep a block of Node's shared pool meanwhile. */
 const commandPool = new BufferPool();
 
 /** @param caller if the caller is a user, `caller.revision` must not be null */

@@ -10,7 +10,13 @@ import { compacted, futureRevision } from './errors.js';
 import { exclusiveEnd, type KeyString } from './key.js';
 import { type KeyHistory, visitInSteps } from './key-index.js';
 import type { Mvcc } from './mvcc.js';
-import { FIELD_BYTES, type KvResult, MAX_REPLY_BYTES, ReplyLimit } from './results.js';
+import {
+  assertReplyFits,
+  FIELD_BYTES,
+  type KvResult,
+  MAX_REPLY_BYTES,
+  ReplyLimit,
+} from './results.js';
 import { sortInSteps, StepBudget, type Steps } from './steps.js';
 import { encodeKeyValue } from './wire/key-value.js';
 import { encodeRangeBody, joinInSteps } from './wire/responses.js';
@@ -296,7 +302,8 @@ class RangeRead {
     const { limit } = this.request;
     if (limit <= 0 || limit > MAX_INSERTED_KEYS) {
       if (typeof sortBy !== 'number') this.#unsortedBytes += sortBy.length;
-      this.limit.checkSorted(this.#unsortedBytes);
+      const isRead = this.limit.keptBytes === undefined;
+      if (isRead) assertReplyFits(this.#unsortedBytes, this.mvcc.maxReplyBytes);
       selected.push({ key, history, sortBy });
       return;
     }

@@ -38,7 +38,7 @@ export class ReplyLimit {
   /** @param keptBytes for a write, the size above which its response is counted but not built */
   constructor(
     private readonly limitBytes: number,
-    private readonly keptBytes?: number,
+    readonly keptBytes?: number,
   ) {}
 
   get isDiscarded(): boolean {
@@ -47,19 +47,12 @@ export class ReplyLimit {
 
   /** @throws KvError KV_REPLY_TOO_LARGE */
   spend(bytes: number): void {
-    this.#check((this.#bytes += bytes));
+    assertReplyFits((this.#bytes += bytes), this.limitBytes);
   }
+}
 
-  /** Limits the values that a read holds for sorting. @throws KvError KV_REPLY_TOO_LARGE */
-  checkSorted(bytes: number): void {
-    if (this.keptBytes === undefined) this.#check(bytes);
-  }
-
-  #check(bytes: number): void {
-    if (bytes <= this.limitBytes) return;
-    throw new KvError(
-      'KV_REPLY_TOO_LARGE',
-      `the response would be larger than ${this.limitBytes} bytes`,
-    );
-  }
+/** @throws KvError KV_REPLY_TOO_LARGE */
+export function assertReplyFits(bytes: number, limitBytes: number): void {
+  if (bytes <= limitBytes) return;
+  throw new KvError('KV_REPLY_TOO_LARGE', `the response would be larger than ${limitBytes} bytes`);
 }

@@ -62,7 +62,10 @@ export class MemberHandshake implements Handshake {
     const { fromId, isForEntries, incarnation } = theirs;
     const mismatch = this.#findMismatch(theirs);
     if (mismatch) return { refusal: mismatch };
-    if (identity.reportIfForgotten(theirs)) return { refusal: denied(ProtocolText.forgotten) };
+    const mayBeMember = caller.checkCertificate(null) === null;
+    if (mayBeMember && identity.reportIfForgotten(theirs)) {
+      return { refusal: denied(ProtocolText.forgotten) };
+    }
     const problem = await this.#checkMembership(theirs, caller);
     if (problem !== null) return { refusal: denied(problem) };
 

@@ -164,7 +164,7 @@ export class TlsAcceptor {
     this.#server.on('keylog', (_secret, socket) => {
       const count = (keyCounts.get(socket) ?? 0) + 1;
       keyCounts.set(socket, count);
-      if (count === MAX_KEYS) this.#reject(socket, 'it updates its TLS keys too often');
+      if (count === MAX_KEYS) this.#reject(socket, 'it has sent too many TLS key updates');
     });
     this.#server.on('tlsClientError', (error, socket) =>
       this.#reject(socket, whyHandshakeFailed(error)),

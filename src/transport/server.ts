@@ -199,7 +199,8 @@ function streamHandler(
       const { fromId } = introduction;
       const answer = await transport.options.handshake.answer(introduction, {
         checkCertificate: (peerURLs) => {
-          const reason = peerCertificate && tls?.checkMember(peerCertificate, toHosts(peerURLs));
+          const hosts = peerURLs && toHosts(peerURLs);
+          const reason = peerCertificate && tls?.checkMember(peerCertificate, hosts);
           return reason ? `${reason}; ${CERTIFICATE_REMEDY}` : null;
         },
         isRunning: (incarnationId) => transport.getOrAddPeer(fromId).isRunning(incarnationId),

@@ -142,7 +142,6 @@ const FIELDS: Record<string, Rule['accepts']> = {
   attempts: is.integerFrom(0).accepts,
   host: is.string.accepts,
   pid: is.number.accepts,
-  error: is.string.accepts,
   tick: isValidDate,
   startedAt: isValidDate,
   endedAt: isValidDate,
@@ -285,13 +284,16 @@ function parseStored<T>(kv: KeyValue, required: readonly string[]): Stored<T> {
   return { ...parse<T>(kv, required), createRevision, modRevision };
 }
 
-const reviveDates = (field: string, value: unknown) =>
-  DATE_FIELDS.includes(field) ? toDate(String(value)) : value;
+function revive(field: string, value: unknown): unknown {
+  // Earlier releases have stored the `message` of an error even if it was not a string.
+  if (field === 'error' && typeof value !== 'string') return JSON.stringify(value);
+  return DATE_FIELDS.includes(field) ? toDate(String(value)) : value;
+}
 
 /** @throws CoordinationError COORDINATION_BAD_VALUE */
 function parse<T>(kv: KeyValue, required: readonly string[]): T {
   const decode = (): T => {
-    const value = Object(JSON.parse(kv.value.toString(), reviveDates)) as Record<string, unknown>;
+    const value = Object(JSON.parse(kv.value.toString(), revive)) as Record<string, unknown>;
     const isValid = Object.entries(FIELDS).every(([name, accepts]) =>
       name in value ? accepts(value[name]) : !required.includes(name),
     );

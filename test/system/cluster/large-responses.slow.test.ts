@@ -71,10 +71,16 @@ for (const [what, success] of Object.entries({
   );
 }
 
+test('concurrent large reads all succeed if their responses are read', options, async (t) => {
+  const member = await startMember(t);
+  const reads = [1, 2, 3].map(() => member.call(methods.txn, { success: gets(15) }));
+  for (const { responses } of await Promise.all(reads)) assert.equal((responses as []).length, 15);
+});
+
 test('the caller gets an error for a response above the limit', options, async (t) => {
   const member = await startMember(t);
   await assert.rejects(member.call(methods.txn, { success: gets(50) }), /larger than max/);
-  await assert.rejects(member.call(methods.txn, { success: [PUT, ...gets(50)] }), /was applied/);
+  await assert.rejects(member.call(methods.txn, { success: [PUT, ...gets(50)] }), /was executed/);
   assert.equal((await member.call(methods.range, { key: 'written' }))['count'], 1n);
 
   for (let i = 0; i < 50; i++) await member.call(methods.put, { key: `k${i}`, value: LARGE });
@@ -88,5 +94,5 @@ test('the caller gets an error for a response above the limit', options, async (
   for await (const { kvs } of pagesOf(client, 'k', { rangeEnd: 'l' })) listed += kvs.length;
   assert.equal(listed, 50);
   const deleting = client.del('k', { rangeEnd: 'l', prevKv: true });
-  await assert.rejects(deleting, { message: /was applied/, maybeApplied: true });
+  await assert.rejects(deleting, { message: /was executed/, maybeApplied: true });
 });

@@ -3,6 +3,7 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { text } from 'node:stream/consumers';
 import { test, type TestContext } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { RemoteClient } from '../../../src/client/remote-client.js';
 import { RoutineWarning } from '../../../src/lib/logger.js';
 import { AuthService } from '../../../src/rpc/generated/etcdserverpb.js';
@@ -16,6 +17,9 @@ const CRASH_ON_SIGNAL =
   'data:text/javascript,process.on("SIGUSR2", () => { throw new Error("planted"); })';
 /** Each log line contains the name of the member. */
 const LONG_NAME = 'n'.repeat(100_000);
+
+/** At this rate, the member has no time to write all its lines after a fatal error. */
+const SLOW_BYTES_PER_MS = 1_000;
 
 /** Starts a member whose stderr nobody reads, and makes it log `count` lines of 100 kB. */
 async function withFullPipe(t: TestContext, name: string, count: number) {
@@ -54,7 +58,11 @@ test('a late reader gets every line', options, async (t) => {
 test('dropped lines are counted, and a fatal error is not among them', options, async (t) => {
   const { member } = await withFullPipe(t, 'fatal', 120);
   member.kill('SIGUSR2');
-  const log = await text(member.stderr);
+  let log = '';
+  for await (const chunk of member.stderr) {
+    log += String(chunk);
+    await sleep((chunk as Buffer).length / SLOW_BYTES_PER_MS);
+  }
   const kept = logLines(log, RoutineWarning.authFailed).length;
   const reports = logLines(log, 'dropped log lines that were not read in time');
   const dropped = reports.reduce((sum, { lines }) => sum + Number(lines), 0);

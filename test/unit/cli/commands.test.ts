@@ -569,7 +569,7 @@ test('job list names a job that it cannot read, and lists the others', async () 
     ['cursor', `${cursor},"nextInGap":{"toString":1}}`],
     ['last-success', '{"attempts":1,"tick":"never"}'],
     ['last-failure', `{"attempts":1,${tick},"endedAt":"never"}`],
-    ['last-failure', `{"attempts":1,${tick},"error":{"toString":1}}`],
+    ['last-failure', `{"attempts":1,${tick},"host":{"toString":1}}`],
   ] as const) {
     await run('put', `${name}/@raftkv/job/active/cursor`, `${cursor}}`);
     await run('put', `${name}/@raftkv/job/active/${key}`, value);
@@ -581,6 +581,9 @@ test('job list names a job that it cannot read, and lists the others', async () 
     assert.deepEqual([list.code, status.code], [1, 1]);
     await run('del', '--prefix', name);
   }
+  const failure = `{"attempts":1,${tick},"error":["a list"]}`;
+  await run('put', 'tenants/good/@raftkv/job/active/last-failure', failure);
+  assert.match(await printed('job status tenants/good'), /a list/);
 });
 
 test('job run and job retry', async () => {

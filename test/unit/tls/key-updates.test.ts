@@ -69,5 +69,5 @@ test('serves a client that updates its key a few times', async (t) => {
 test(
   'closes a connection that floods the member with key updates',
   { skip: process.versions.openssl.startsWith('3.0.') && 'OpenSSL 3.0 reports no key updates' },
-  async (t) => assert.match(await requestAfterUpdates(t, 2_000), /updates its TLS keys too often/),
+  async (t) => assert.match(await requestAfterUpdates(t, 2_000), /too many TLS key updates/),
 );

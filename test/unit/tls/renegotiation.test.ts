@@ -2,7 +2,6 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { after, test, type TestContext } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { connect, type PeerCertificate, TLSSocket } from 'node:tls';
 import { listenForClients } from '../../../src/api/http/listen.js';
 import { ClusterDescription } from '../../../src/rpc/generated/raftkv.raft.js';
@@ -11,7 +10,7 @@ import { ANY_NAME } from '../../../src/tls/peer-certificate.js';
 import { openTls, type PortTls } from '../../../src/tls/port-tls.js';
 import { openPeerPort } from '../../../src/transport/server.js';
 import { until } from '../../support/until.js';
-import { callOf, opening } from '../http2/raw-client.js';
+import { ACK, callOf, opening, RawClient } from '../http2/raw-client.js';
 import { ECHO, testTable } from '../http2/served.js';
 import { type LogLine, recordingLogger } from '../lib/recording-logger.js';
 import { Authority } from './certificates.js';
@@ -85,9 +84,9 @@ for (const port of ['client', 'peer'] as const) {
   test(`the ${port} port refuses to renegotiate`, async (t) => {
     const { socket } = await connectTo(t, port);
     // After the server's first frames, no data interrupt the second handshake.
-    socket.write(opening);
-    await once(socket, 'data');
-    await sleep(50);
+    const client = new RawClient(socket);
+    client.send(opening);
+    await client.until(() => client.frames.some(({ flags }) => flags === ACK));
     const outcome = await new Promise((resolve) => {
       socket.once('error', resolve).renegotiate({}, resolve);
     });

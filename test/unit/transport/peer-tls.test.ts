@@ -432,3 +432,12 @@ test('at the limit, a new connection replaces one that does not finish its TLS h
   await until('a connection is closed', () => stalled.closed || next.closed);
   assert.equal(next.closed, false);
 });
+
+test('ignores the introduction of a caller whose certificate is only for clients', async (t) => {
+  const reportIfForgotten = t.mock.fn(() => false);
+  const member = new TestMember(t, PEER, { identity: { reportIfForgotten } });
+  const { server: tls } = await openTls(planOf(server), own, recordingLogger([]));
+  const url = await member.listen({ listenUrls: ['https://127.0.0.1:0'], tls, peers: () => URLS });
+  assert.equal(await ask(t, url, issue('user', { usages: ['client'] })), false);
+  assert.equal(reportIfForgotten.mock.callCount(), 0);
+});

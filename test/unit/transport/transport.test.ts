@@ -4,7 +4,7 @@ import { test, type TestContext } from 'node:test';
 import type { PeerCredentials } from '../../../src/member/identity/member-identity.js';
 import { makeEntry } from '../../../src/raft/entry-codec.js';
 import { MAX_OPEN_BYTES } from '../../../src/transport/stream.js';
-import { replaceEnvironment } from '../../support/environment.js';
+import { setEnvironment } from '../../support/environment.js';
 import { until } from '../../support/until.js';
 import { FakeHandler, knowing, testHandshake, TestMember } from './member.js';
 import { PEER, RPC_NAMES, sampleArgs, sampleReplies } from './messages.js';
@@ -69,9 +69,8 @@ test('many requests do not take one turn of the event loop each', async (t) => {
 });
 
 test('ignores the proxy variables of the environment', async (t) => {
-  t.after(
-    replaceEnvironment({ grpc_proxy: 'http://127.0.0.1:1', https_proxy: 'http://127.0.0.1:1' }),
-  );
+  const proxy = 'http://127.0.0.1:1';
+  setEnvironment(t, { grpc_proxy: proxy, https_proxy: proxy, no_proxy: '', no_grpc_proxy: '' });
   const { me } = await pair(t);
   assert.ok(await me.transport.readIndex(PEER, sampleArgs(ME).readIndex));
 });
