@@ -43,10 +43,11 @@ const LEAST_HEAP_PART = 0.25;
 /** In a container with less memory than this, caches and queues shrink in proportion. */
 const FULL_BUFFERS_MIB = 1024;
 /**
- * The fraction of the memory that one response may have. A response exists twice while it is built,
- * and earlier ones may still be unread or wait for the garbage collector.
+ * The size limit for a response, as a fraction of (memory - IDLE_BYTES). A response exists twice
+ * while it is built, and earlier ones may still be unread or wait for the garbage collector.
  */
 const REPLY_PART = 1 / 8;
+const IDLE_BYTES = 128 * MIB;
 
 /**
  * Computes the member's memory limits from the heap size of its thread and the memory of its
@@ -60,7 +61,7 @@ export function heapLimits(containerBytes = containerLimit(), heapMib = oldGener
   return {
     keyBytes: Math.floor(KEY_MEMORY_PART * (mib - PROGRAM_MIB) * MIB),
     clientBytes: Math.floor(CLIENT_MEMORY_PART * mib * MIB),
-    replyBytes: Math.floor(REPLY_PART * Math.min(containerMib * MIB, totalmem())),
+    replyBytes: Math.floor(REPLY_PART * (Math.min(containerMib * MIB, totalmem()) - IDLE_BYTES)),
     connections: Math.floor(CONNECTIONS_PER_MIB * mib),
     /** The size limits of caches and queues are multiplied by this factor, which is at most 1. */
     bufferScale: Math.min(1, containerMib / FULL_BUFFERS_MIB),

@@ -178,9 +178,8 @@ export function createMaterial(
     ...(rules.ciphers === null ? {} : { ciphers: rules.ciphers }),
     minVersion: rules.minVersion,
     maxVersion: rules.maxVersion,
-    // A resumed session would skip the certificate check, and a renegotiation could replace the
-    // certificate after it.
-    secureOptions: constants.SSL_OP_NO_TICKET | constants.SSL_OP_NO_RENEGOTIATION,
+    // Disable session tickets, because a resumed session would skip the certificate check.
+    secureOptions: constants.SSL_OP_NO_TICKET,
   };
   try {
     return {

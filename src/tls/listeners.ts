@@ -189,6 +189,9 @@ export class TlsAcceptor {
   async #onSecure(socket: TLSSocket): Promise<void> {
     if (isDisconnected(socket)) return this.#reject(socket, null);
     socket.on('error', () => socket.destroy());
+    // This closes the connection at the first attempt. SSL_OP_NO_RENEGOTIATION would refuse each of
+    // thousands of attempts while the member stalls. Other runtimes may lack the method.
+    socket.disableRenegotiation?.();
     try {
       const certificate = await this.#verify(socket);
       if (!socket.destroyed) this.options.onSecure(socket, certificate);

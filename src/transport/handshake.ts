@@ -24,8 +24,8 @@ export interface Handshake {
 /** What the transport knows about a caller. */
 export interface Caller {
   /**
-   * Checks that the caller's certificate is valid for a member with these URLs, or for any member if
-   * they are null. Returns the reason if the check fails, and otherwise null.
+   * Checks that the caller's certificate is valid for a member with these URLs, or for any member
+   * if they are null. Returns the reason if the check fails, and otherwise null.
    */
   checkCertificate(peerURLs: readonly string[] | null): string | null;
   /**

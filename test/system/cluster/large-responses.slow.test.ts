@@ -40,9 +40,9 @@ async function startMember(t: TestContext): Promise<MemberProcess> {
 
 for (const [what, success] of Object.entries({
   'reads above the limit': gets(90),
-  'reads below the limit': gets(45),
+  'reads below the limit': gets(35),
   'writes above the limit': [PUT, ...gets(90)],
-  'writes below the limit': [PUT, ...gets(45)],
+  'writes below the limit': [PUT, ...gets(35)],
 })) {
   test(
     `a member stays within its memory if nobody reads the responses to ${what}`,
@@ -62,7 +62,7 @@ for (const [what, success] of Object.entries({
         return counts.reduce((sum, [, count]) => sum + Number(count), 0) >= 8;
       });
       await member.call(methods.put, { key: 'other' });
-      await member.call(methods.txn, { success: gets(45) });
+      await member.call(methods.txn, { success: gets(35) });
       const status = readFileSync(`/proc/${member.pid}/status`, 'utf8');
       const peakMiB = Number(/^VmHWM:\s+(\d+)/m.exec(status)?.[1]) / 1024;
       t.diagnostic(`${peakMiB.toFixed()} MiB`);

@@ -147,7 +147,8 @@ test('the limits of memory follow a small container, and otherwise the heap', ()
   assert.equal(Math.floor(small.keyBytes / MIB), 19);
   assert.ok(Number.isInteger(small.keyBytes));
   assert.ok(small.clientBytes < free.clientBytes && small.bufferScale < free.bufferScale);
-  assert.deepEqual(heapLimits(2048 * MIB, heapMib), free);
+  // Responses are not in the heap.
+  assert.deepEqual(heapLimits(2048 * MIB, heapMib), { ...free, replyBytes: 240 * MIB });
   assert.deepEqual(heapLimits(64 * MIB, heapMib), small);
 });
 

@@ -81,16 +81,21 @@ function forgeAfterFirstRead(t: TestContext): void {
 }
 
 for (const port of ['client', 'peer'] as const) {
-  test(`the ${port} port refuses to renegotiate`, async (t) => {
+  test(`the ${port} port closes a connection that renegotiates`, async (t) => {
     const { socket } = await connectTo(t, port);
     // After the server's first frames, no data interrupt the second handshake.
     const client = new RawClient(socket);
     client.send(opening);
     await client.until(() => client.frames.some(({ flags }) => flags === ACK));
-    const outcome = await new Promise((resolve) => {
-      socket.once('error', resolve).renegotiate({}, resolve);
+    const hasRenegotiated = await new Promise((resolve) => {
+      socket.once('close', () => resolve(false)).renegotiate({}, (error) => resolve(!error));
     });
-    assert.match(String(outcome), /no renegotiation/);
+    assert.equal(hasRenegotiated, false);
+    assert.doesNotMatch(
+      String(socket.errored),
+      /no renegotiation/,
+      'an alert allows more attempts',
+    );
   });
 
   test(`the ${port} port looks up the verified certificate in the revocation list`, async (t) => {
