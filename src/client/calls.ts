@@ -27,6 +27,7 @@ import {
   ClientError,
   isTokenError,
   noAnswer,
+  STREAM_REFUSED,
   toClientError,
   unlessLate,
 } from './errors.js';
@@ -196,7 +197,8 @@ export class Calls {
    */
   #takeRetry(error: ClientError, waitForReady: boolean, retries: number): boolean {
     const { reason } = error;
-    if (retries === 0 && isTokenError(error)) return true;
+    const mayPassAtOnce = isTokenError(error) || STREAM_REFUSED.includes(error.message);
+    if (retries === 0 && mayPassAtOnce) return true;
     if (reason !== 'TOO_MANY_REQUESTS') return waitForReady || reason === 'NO_LEADER';
     if (this.#retryBudget < 1) return false;
     this.#retryBudget--;

@@ -139,10 +139,13 @@ export function noAnswer(endpoint = ''): ClientError {
 }
 
 /**
- * The grpc-js message for REFUSED_STREAM. It means that the server has not processed the call, for
- * example because it is stopping (RFC 9113, 8.7).
+ * The messages of grpc-js for a call that no server has processed. A stopping server refuses
+ * streams (RFC 9113, 8.7).
  */
-const STREAM_REFUSED = 'Stream refused by server';
+export const STREAM_REFUSED = [
+  'Stream refused by server',
+  'Write error: Stream closed with error code NGHTTP2_REFUSED_STREAM',
+];
 
 /**
  * Error messages that prove that a write was not executed. The client has to check the message,
@@ -153,7 +156,9 @@ const NOT_APPLIED = [
   EtcdError.notForLearners,
   EtcdError.unhealthyCluster,
   ProtocolText.restoring,
-  STREAM_REFUSED,
+  ...STREAM_REFUSED,
+  // grpc-js has not sent the call.
+  'No connection established',
 ];
 
 /**

@@ -42,6 +42,7 @@ export interface FrameListener<H extends Head> {
   onSettings(): void;
   onSettingsAck?(): void;
   onPing(payload: Buffer): void;
+  onPingAck?(payload: Buffer): void;
   /** Called when the other end sends GOAWAY to announce that it is closing the connection. */
   onGoAway?(text: string): void;
   /** @param streamId 0 for the connection window */
@@ -148,8 +149,9 @@ export class IncomingFrames<H extends Head> {
       case FrameType.PING:
         assertOnConnection(streamId, 'PING');
         assertSize(size, PING_BYTES, 'PING');
-        if ((flags & Flag.ACK) !== 0) return this.guard.onUselessFrame();
-        return this.#listener.onPing(bytes.subarray(start, end));
+        if ((flags & Flag.ACK) === 0) return this.#listener.onPing(bytes.subarray(start, end));
+        this.guard.onUselessFrame();
+        return this.#listener.onPingAck?.(bytes.subarray(start, end));
       case FrameType.WINDOW_UPDATE:
         assertSize(size, 4, 'WINDOW_UPDATE');
         return this.#listener.onWindowUpdate(streamId, bytes.readUInt32BE(start) & 0x7fff_ffff);

@@ -148,8 +148,8 @@ export class ControlFrames {
     this.output.frame(FrameType.SETTINGS, Flag.ACK, 0, NOTHING);
   }
 
-  ping(): void {
-    this.output.frame(FrameType.PING, 0, 0, PING);
+  ping(payload = PING): void {
+    this.output.frame(FrameType.PING, 0, 0, payload);
   }
 
   pingAck(payload: Buffer): void {

@@ -54,6 +54,12 @@ const HANDSHAKE_MS = 30_000;
 const RAPID_RESET_MS = 100;
 /** How long the connection may stay half-closed after the server has ended it. */
 const LINGER_MS = 1_000;
+/**
+ * A client has seen the GOAWAY of a stopping server when it answers this ping. The server waits for
+ * that as long as etcd does.
+ */
+const NOTICE_PING = Buffer.from('stopping');
+const NOTICE_MS = 5_000;
 
 /** The memory overhead of each chunk of input that is waiting to be read. */
 const CHUNK_BYTES = 256;
@@ -126,6 +132,8 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
   #resumeFrame: (() => void) | null = null;
   /** The number of bytes charged to `memory` for the connection itself, not for its calls. */
   #ownBytes = 0;
+  /** Set by `drain`. */
+  #notice: { readonly status: CallStatus; readonly endsAt: number } | null = null;
   /** Whether the connection closes after its last call. */
   #isDraining = false;
   /** True while the connection is ending calls that have missed their deadlines. */
@@ -194,15 +202,28 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
   }
 
   /**
-   * Refuses new calls, and closes the connection once the last call has ended. Streams, and unary
-   * calls that are waiting for an event such as the release of a lock, are ended at once
-   * with `status`.
+   * Asks the client to use another connection. Calls that are already on their way are still served
+   * (RFC 9113, 6.8). Streams, and unary calls that are waiting for an event such as the release of
+   * a lock, are ended at once with `status`.
    */
   drain(status: CallStatus): void {
     if (this.#isClosed) return;
+    this.#notice = { status, endsAt: performance.now() + NOTICE_MS };
+    this.#control.goAway(MAX_STREAM_ID, ErrorCode.NO_ERROR, '');
+    this.#control.ping(NOTICE_PING);
+    for (const call of [...this.#calls.values()]) call.drain(status);
+  }
+
+  onPingAck(payload: Buffer): void {
+    if (payload.equals(NOTICE_PING)) this.#endNotice();
+  }
+
+  /** Refuses new calls, and closes the connection once the last call has ended. */
+  #endNotice(): void {
+    if (!this.#notice || this.#isDraining || this.#isClosed) return;
     this.#isDraining = true;
     this.#control.goAway(this.#lastId, ErrorCode.NO_ERROR, '');
-    for (const call of [...this.#calls.values()]) call.drain(status);
+    for (const call of [...this.#calls.values()]) call.drain(this.#notice.status);
     this.#closeIfDrained();
   }
 
@@ -220,6 +241,7 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
       if (!this.#hasInput() && this.memory.mayGrow) this.#stream.resume();
       else this.#pauseOrResume();
     }
+    if (this.#notice && now >= this.#notice.endsAt) this.#endNotice();
     if (!this.#isExpiring && this.#hasLateCall(now)) this.#endLateCalls(now);
     const { keepaliveIntervalMs, keepaliveTimeoutMs } = this.server;
     const isLost = this.#pingedAt > 0 && now - this.#pingedAt >= keepaliveTimeoutMs;

@@ -87,8 +87,7 @@ export class GrpcServer {
   }
 
   /**
-   * Begins a graceful shutdown. New calls are refused. Streams, and unary calls that are waiting
-   * for an event such as the release of a lock, are ended with `status`. The promise resolves when
+   * Begins a graceful shutdown. See `ServerConnection.drain`. The promise resolves when
    * the last call has been answered and every connection is closed. If a client does not read its
    * replies, the promise may never resolve.
    */

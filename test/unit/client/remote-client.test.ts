@@ -1,7 +1,5 @@
 import assert from 'node:assert/strict';
-import { once } from 'node:events';
-import http2, { constants, createServer } from 'node:http2';
-import type { AddressInfo } from 'node:net';
+import http2 from 'node:http2';
 import { test } from 'node:test';
 import { GrpcChannel } from '../../../src/client/grpc-channel.js';
 import { RemoteClient } from '../../../src/client/remote-client.js';
@@ -26,24 +24,6 @@ test('sends writes to the reachable endpoints, and omits an absent range end', a
   const sent = unary.mock.calls.map((call) => Buffer.from(call.arguments[1]).toString('hex'));
   // The probes of the other endpoint are empty.
   assert.deepEqual(sent.filter(Boolean).slice(-3), ['0a016b', '0a016b', '0a016b12016c']);
-});
-
-test('a write whose stream the server refuses was not applied, and may be repeated', async (t) => {
-  const server = createServer().listen(0, '127.0.0.1');
-  server.on('stream', (stream) =>
-    stream.on('error', () => undefined).close(constants.NGHTTP2_REFUSED_STREAM),
-  );
-  await once(server, 'listening');
-  const client = new RemoteClient({
-    endpoints: [`127.0.0.1:${(server.address() as AddressInfo).port}`],
-  });
-  t.after(() => client.close());
-  t.after(() => void server.close());
-  await assert.rejects(client.put('k', 'v'), {
-    code: 'CLIENT_UNAVAILABLE',
-    maybeApplied: false,
-    retryable: true,
-  });
 });
 
 test('names every endpoint and its error if none can be connected', async (t) => {

@@ -50,7 +50,8 @@ test('a draining connection refuses new calls, completes open ones and closes', 
     const { status, message } = await client.outcome(stream);
     assert.deepEqual([status, message], [14, 'etcdserver: server stopped']);
   }
-  const goAway = client.frames.find(({ type }) => type === GOAWAY);
+  await client.until(() => client.of(0, GOAWAY).length === 2);
+  const goAway = client.of(0, GOAWAY).at(-1);
   assert.deepEqual(
     [goAway?.payload.readUInt32BE(0), goAway?.payload.readUInt32BE(4)],
     [7, ErrorCode.NO_ERROR],
@@ -68,7 +69,7 @@ test('a draining connection refuses new calls, completes open ones and closes', 
   await closed;
 });
 
-test('draining closes a connection without open calls immediately, and a new one too', async () => {
+test('draining closes a connection without open calls after a round trip, and a new one too', async () => {
   const { dial, server } = await serveTest();
   const clients = [await dial(), await dial(), await dial()];
   clients[0]?.send(PREFACE);
@@ -76,14 +77,37 @@ test('draining closes a connection without open calls immediately, and a new one
   clients[2]?.send(opening, callOf(1, ECHO));
   for (const client of clients) await client.until(() => client.frames.length > 0);
   await clients[2]?.outcome(1);
-  await server.close(60_000);
+  const closed = server.close(60_000);
+  clients[0]?.send(opening.subarray(PREFACE.length));
+  await closed;
   for (const client of clients) assert.equal(await client.goAway(), ErrorCode.NO_ERROR);
 
   const drained = grpcServer({ table: mergeTables() });
   await drained.drain(SERVER_STOPPED);
   const [near, far] = duplexPair();
   drained.accept(near);
-  assert.equal(await new RawClient(far).goAway(), ErrorCode.NO_ERROR);
+  const late = new RawClient(far);
+  late.send(opening);
+  assert.equal(await late.goAway(), ErrorCode.NO_ERROR);
+});
+
+test('draining serves a client that has not seen the GOAWAY, but does not wait forever', async (t) => {
+  const server = grpcServer({ table: testTable().table });
+  const [near, far] = duplexPair();
+  const connection = server.accept(near);
+  const client = new RawClient(far);
+  client.confirmsGoAway = false;
+  client.send(opening);
+  connection.drain(SERVER_STOPPED);
+  client.send(frame(PING, ACK, 0, Buffer.alloc(8)), openCall(1, STREAM), callOf(3, ECHO));
+  assert.equal((await client.outcome(3)).status, 0);
+  const now = performance.now.bind(performance);
+  t.mock.method(performance, 'now', () => now() + 5_000);
+  assert.equal((await client.outcome(1)).message, SERVER_STOPPED.message);
+  assert.equal(await client.goAway(), ErrorCode.NO_ERROR);
+  const lastIds = client.of(0, GOAWAY).map(({ payload }) => payload.readUInt32BE(0));
+  assert.deepEqual(lastIds, [2 ** 31 - 1, 3]);
+  far.destroy();
 });
 
 test('a client may reset calls that have just ended by their deadline', async () => {

@@ -114,6 +114,8 @@ export class RawClient {
   readonly frames: Frame[] = [];
   /** The server has closed the connection. */
   isClosed = false;
+  /** Whether to answer a ping that follows a GOAWAY. */
+  confirmsGoAway = true;
   readonly #decoder = new HpackDecoder(Infinity);
 
   constructor(readonly socket: Duplex) {
@@ -123,6 +125,8 @@ export class RawClient {
       const fields = type === HEADERS ? this.#decoder.decode(bytes, start, end) : [];
       for (let at = 0; at < fields.length; at += 2) headers.set(fields[at]!, fields[at + 1]!);
       this.frames.push({ type, flags, stream, payload, headers });
+      const isNotice = type === PING && flags === 0 && this.of(0, GOAWAY).length > 0;
+      if (isNotice && this.confirmsGoAway) this.send(frame(PING, ACK, 0, payload));
     }, Buffer.alloc(0));
     socket.on('data', (bytes: Buffer) => reader.push(bytes));
     socket.on('error', () => undefined); // the server may reset the connection

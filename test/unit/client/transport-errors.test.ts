@@ -1,0 +1,99 @@
+// The client recognizes some failures by a text of Node.js or grpc-js. These tests provoke them.
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { constants, createServer, type ServerHttp2Stream } from 'node:http2';
+import { type AddressInfo, createServer as createTcpServer, type Server } from 'node:net';
+import { test, type TestContext } from 'node:test';
+import * as grpc from '@grpc/grpc-js';
+import { toClientError } from '../../../src/client/errors.js';
+import { GrpcChannel } from '../../../src/client/grpc-channel.js';
+import { RemoteClient } from '../../../src/client/remote-client.js';
+import { KVService } from '../../../src/rpc/generated/etcdserverpb.js';
+import { serve } from '../api/server.js';
+
+function clientOf(t: TestContext, endpoint: string): RemoteClient {
+  const timeouts = { dialTimeoutMs: 60_000, commandTimeoutMs: 60_000 };
+  const client = new RemoteClient({ endpoints: [endpoint], ...timeouts });
+  t.after(() => client.close());
+  return client;
+}
+
+async function connectTo(t: TestContext, server: Server): Promise<RemoteClient> {
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  t.after(() => void server.close());
+  return clientOf(t, `127.0.0.1:${(server.address() as AddressInfo).port}`);
+}
+
+const serverThat = (answer: (stream: ServerHttp2Stream) => void) =>
+  createServer().on('stream', (stream) => answer(stream.on('error', () => undefined)));
+
+for (const [when, value] of [
+  ['after the request', ''],
+  ['during the request', Buffer.alloc(1_000_000)],
+] as const) {
+  for (const [code, maybeApplied] of [
+    ['NGHTTP2_REFUSED_STREAM', false],
+    ['NGHTTP2_ENHANCE_YOUR_CALM', true],
+    ['NGHTTP2_INADEQUATE_SECURITY', true],
+    ['NGHTTP2_PROTOCOL_ERROR', true],
+  ] as const) {
+    test(`after ${code} ${when}, maybeApplied is ${maybeApplied}`, async (t) => {
+      const client = await connectTo(
+        t,
+        serverThat((stream) => stream.close(constants[code])),
+      );
+      const expected = { code: 'CLIENT_UNAVAILABLE', maybeApplied, retryable: !maybeApplied };
+      await assert.rejects(client.put('k', value), expected);
+    });
+  }
+}
+
+test('a refused write is repeated, even with only one endpoint', async (t) => {
+  const server = serverThat((stream) => {
+    if (stream.id === 1) stream.close(constants.NGHTTP2_REFUSED_STREAM);
+    else stream.respond({ 'grpc-status': 3, 'grpc-message': 'arrived' }, { endStream: true });
+  });
+  await assert.rejects((await connectTo(t, server)).put('k', 'v'), /arrived/);
+});
+
+test('a write that crosses the GOAWAY of a stopping member is not left in doubt', async (t) => {
+  for (const value of ['', Buffer.alloc(1_000_000)]) {
+    const { server, hostAndPort } = await serve();
+    const client = clientOf(t, hostAndPort);
+    await client.put('k', 'v');
+    const [put] = await Promise.allSettled([client.put('k', value), server.close(60_000)]);
+    if (put.status === 'rejected') assert.equal(toClientError(put.reason, '').maybeApplied, false);
+  }
+});
+
+test('a write that grpc-js has no connection for was not applied', async (t) => {
+  const channel = new GrpcChannel('127.0.0.1:1');
+  t.after(() => channel.close());
+  const put = channel.unary({ path: KVService.Put.path, timeoutMs: 60_000 }, Buffer.alloc(0));
+  await assert.rejects(put, (thrown) => !toClientError(thrown, '', true).maybeApplied);
+});
+
+test('explains a port that closes, resets or answers in HTTP/1.1', async (t) => {
+  for (const [answer, expected] of [
+    ['', /the peer closed the connection/],
+    [null, /the peer closed the connection/],
+    ['HTTP/1.1 400 Bad Request\r\n\r\n', /does not serve gRPC/],
+  ] as const) {
+    const server = createTcpServer((socket) => {
+      socket.on('error', () => undefined);
+      socket.once('data', () => (answer === null ? socket.resetAndDestroy() : socket.end(answer)));
+    });
+    await assert.rejects((await connectTo(t, server)).put('k', 'v'), expected);
+  }
+});
+
+test('explains a server of grpc-js that lacks the services of etcd', async (t) => {
+  const server = new grpc.Server();
+  t.after(() => server.forceShutdown());
+  const injector = server.createConnectionInjector(grpc.ServerCredentials.createInsecure());
+  const client = await connectTo(
+    t,
+    createTcpServer((socket) => injector.injectConnection(socket)),
+  );
+  await assert.rejects(client.put('k', 'v'), /does not serve etcdserverpb\.KV/);
+});
