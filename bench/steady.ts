@@ -72,7 +72,7 @@ export async function measureSteady(
  * Builds and starts a program of test/interop/clients/go. Resolves when it has printed its first
  * line.
  */
-export async function startGo(cluster: Cluster, name: 'steady' | 'relay', args: readonly string[]) {
+export async function startGo(cluster: Cluster, name: string, args: readonly string[]) {
   const reason = missing('go');
   if (reason) throw new Error(`--steady uses the Go client of etcd, which needs Go (${reason})`);
   const cwd = copyOf('go');

@@ -237,6 +237,9 @@
 # Interval of progress notifications for watches that request them and have no events. The minimum is 100ms. 0s selects the default.
 # watch-progress-notify-interval: 10m
 
+# After SIGTERM, fail the readiness checks but keep serving for this long, so that load balancers can move their clients. A second signal ends the wait.
+# shutdown-delay: 0s
+
 # Time allowed for requests in progress to finish during a graceful shutdown. Keep it shorter than the time after which your service manager kills the process.
 # shutdown-grace: 10s
 

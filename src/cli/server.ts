@@ -12,6 +12,7 @@ import * as serverFlags from '../config/flags.js';
 import { heapLimits } from '../config/heap.js';
 import type { LoadedConfig } from '../config/server-config.js';
 import { toUrls } from '../config/urls.js';
+import { SystemClock } from '../lib/clock.js';
 import { asError, RaftkvError } from '../lib/errors.js';
 import { IS_WINDOWS, isPassingError } from '../lib/files.js';
 import { formatId } from '../lib/ids.js';
@@ -148,7 +149,9 @@ async function serve(
   let requestStop: (cause: string) => void;
   const stopCause = new Promise<string>((resolve) => (requestStop = resolve));
   const aborted = new AbortController();
+  let delay: AbortController | null = null;
   const onSignal = (signal: string): void => {
+    if (delay) return delay.abort();
     if (aborted.signal.aborted) {
       startExitWatchdog();
       logger.warn({ signal }, 'received a second signal, exiting');
@@ -201,6 +204,13 @@ async function serve(
   process.on('SIGHUP', () => server.reopenFiles());
 
   const signal = await stopCause;
+  if (config.shutdownDelayMs > 0 && !server.member.isStopped) {
+    logger.info({ signal, delayMs: config.shutdownDelayMs }, 'failing readiness before stopping');
+    server.announceStop();
+    delay = new AbortController();
+    await new SystemClock().sleep(config.shutdownDelayMs, delay.signal);
+    delay = null;
+  }
   logger.info({ signal, graceMs: config.shutdownGraceMs }, 'stopping member');
   const tooLong = setTimeout(
     () => exitWith(new Error('the member did not stop in time'), 'stopping timed out, exiting'),

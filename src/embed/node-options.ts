@@ -17,6 +17,7 @@ const OMITTED: readonly OptionKey[] = [
   'logOutputs',
   'enableLogRotation',
   'logRotation',
+  'shutdownDelayMs',
   'discoverySrv',
   'discoverySrvName',
   'initialCluster',

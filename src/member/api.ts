@@ -159,5 +159,8 @@ export interface MemberApi {
   readonly maintenance: Public<Maintenance>;
   readonly membership: Omit<Membership, 'answer' | 'onApplied'>;
   readonly repair: Pick<Repair, 'plan' | 'announce' | 'restart'>;
-  readonly reporter: Pick<StatusReporter, 'describeMembers' | 'recentHealth' | 'isolation'>;
+  readonly reporter: Pick<
+    StatusReporter,
+    'describeMembers' | 'recentHealth' | 'isolation' | 'isStopping'
+  >;
 }

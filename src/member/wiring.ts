@@ -36,6 +36,7 @@ import { runRequestTimeouts } from './requests/timeouts.js';
 import { DiskSpace } from './space/disk-space.js';
 import { NoSpaceAlarm } from './space/no-space-alarm.js';
 import { SpaceReclaimer } from './space/space-reclaimer.js';
+import type { ConfirmMajority } from './status/checks.js';
 import { StatusReporter } from './status/cluster-status.js';
 import { HealthCheck } from './status/health-check.js';
 import { runMajorityCheck } from './status/majority-check.js';
@@ -102,7 +103,16 @@ export function wire(
 
   const reclaimer = new SpaceReclaimer(context, keySpace, () => environment.disk.freeBytes());
   const updateAlarm = (): Promise<void> => noSpaceAlarm.update();
-  const diskSpace = new DiskSpace(context, node, keySpace, reclaimer, updateAlarm, leave);
+  const confirmMajority: ConfirmMajority = (sets, ids) => reporter.confirmMajority(sets, ids);
+  const diskSpace = new DiskSpace(
+    context,
+    node,
+    keySpace,
+    reclaimer,
+    updateAlarm,
+    confirmMajority,
+    leave,
+  );
   const noSpaceAlarm = new NoSpaceAlarm(context, diskSpace, propose);
 
   // Writes and reads
@@ -123,7 +133,7 @@ export function wire(
 
   const knownMembers = new KnownMembers(context, raftStore, fail, environment.onPeers);
   const isMovingVotes = (): boolean => autopilot?.isMovingVotes ?? false;
-  const queue = new ReconfigurationQueue(context, node, applier, isMovingVotes);
+  const queue = new ReconfigurationQueue(context, node, applier, isMovingVotes, confirmMajority);
   const membership = new Membership(context, node, pending, barrier, queue, leave);
   const identity = new MemberIdentity(context, raftStore, node, knownMembers, leave, onDivergence);
   const autopilot = local.selfManagement && new Autopilot(context, node, queue);

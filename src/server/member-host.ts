@@ -49,6 +49,8 @@ export interface Served {
   readonly metrics: () => Promise<string>;
   /** Whether a peer has answered recently. */
   readonly reaches: (peer: bigint) => boolean;
+  /** Fails the readiness checks from now on. The member keeps serving. */
+  announceStop(): void;
   /** Reopens the audit log. Call this after the log file has been rotated. */
   reopenFiles(): void;
 }

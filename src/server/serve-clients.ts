@@ -70,14 +70,18 @@ export async function serveClients(startup: Startup, running: Running) {
   // Start the backups only after the root user has been created. An earlier backup would contain no
   // users, and neither would a cluster that is restored from it.
   void hasRoot.then(() => backups?.start());
-  onAbort(stopping, () => services.health.setServing(false));
+  const announceStop = (): void => {
+    member.reporter.isStopping = true;
+    services.health.setServing(false);
+  };
+  onAbort(stopping, announceStop);
   onAbort(failed, () => {
     services.health.setServing(false);
     disconnectClients?.().catch((error: unknown) =>
       logger.error({ err: asError(error) }, 'failed to disconnect clients'),
     );
   });
-  return { table: services.table, ready, ...listeners };
+  return { table: services.table, ready, announceStop, ...listeners };
 }
 
 /**

@@ -2,9 +2,11 @@ import { AlarmType } from '../../kv/alarms.js';
 import { KvError } from '../../kv/errors.js';
 import { asError } from '../../lib/errors.js';
 import type { Logger } from '../../lib/logger.js';
+import { votersAmong } from '../../lib/voters.js';
 import { type MemberApi, promised } from '../../member/api.js';
 import { MemberError } from '../../member/errors.js';
-import { findingText, withCode } from '../../member/status/findings.js';
+import { canFormMajority } from '../../member/status/checks.js';
+import { findingText } from '../../member/status/findings.js';
 import { ALARM_NAMES } from '../../member/status/own-findings.js';
 import { judge } from '../../member/status/verdict.js';
 import { RangeRequest } from '../../rpc/generated/etcdserverpb.js';
@@ -90,6 +92,10 @@ export function probes(
     }
   };
 
+  const shutdown: Check = async () => {
+    if (member.reporter.isStopping) throw new Error('the member is stopping');
+  };
+
   /** etcd's checks come first, in etcd's order, followed by the checks that only raftkv has. */
   const readiness = {
     data_corruption: noCorruption,
@@ -98,6 +104,7 @@ export function probes(
     non_learner: nonLearner,
     disk_space: diskSpace,
     commit,
+    shutdown,
   };
 
   const findProblem = async (query: URLSearchParams): Promise<string> => {
@@ -109,6 +116,7 @@ export function probes(
     if (alarm !== undefined) return `ALARM ${ALARM_NAMES[alarm.type]}`;
     if (!isSerializable && member.status().leaderId === null) return 'RAFT NO LEADER';
     if (isSerializable) return describeFailure('RANGE', livenessRead);
+    if (member.reporter.isStopping) return describeFailure('SHUTDOWN', shutdown);
     return (await describeFailure('RANGE', linearizableRead)) || describeFailure('COMMIT', commit);
   };
   const health: Page = async (query) => {
@@ -131,11 +139,19 @@ export function probes(
 
 /** Whether this member can be stopped now, for example for a restart, without losing the quorum. */
 async function canStop(member: MemberApi): Promise<PageContent> {
-  const { serves, summary, findings } = judge(await member.reporter.describeMembers('recent'));
+  const members = await member.reporter.describeMembers();
+  const { serves, summary } = judge(members);
   if (!serves) return { status: 503, text: `${summary.message}\n` };
-  const needed = withCode(findings, 'VOTERS_NEEDED');
-  if (!needed?.memberIds.includes(member.memberId)) return { status: 200, text: 'ok\n' };
-  return { status: 503, text: `${summary.message}; ${findingText(needed)}\n` };
+  const sets = votersAmong(members).map((set) => set.map(({ id }) => id));
+  const others = members.filter(
+    ({ id, isUnhealthy, status }) => id !== member.memberId && !isUnhealthy && status?.leaderId,
+  );
+  // One or two voters can never spare one, but they too must be restarted some time.
+  const isTooSmall =
+    sets.every(({ length }) => length <= 2) && members.every(({ voteChange }) => voteChange === '');
+  if (isTooSmall || canFormMajority(sets, others)) return { status: 200, text: 'ok\n' };
+  const reason = 'too few other voters are healthy, connected to each other, and not stopping';
+  return { status: 503, text: `${summary.message}; ${reason}\n` };
 }
 
 /**

@@ -60,6 +60,13 @@ export const limits = {
       'Interval of progress notifications for watches that request them and have no events. The ' +
       `minimum is ${MIN_PROGRESS_INTERVAL_MS}ms. 0s selects the default.`,
   },
+  shutdownDelayMs: {
+    kind: duration(0, 600_000),
+    defaultText: '0s',
+    help:
+      'After SIGTERM, fail the readiness checks but keep serving for this long, so that load ' +
+      'balancers can move their clients. A second signal ends the wait.',
+  },
   shutdownGraceMs: {
     kind: duration(0, 600_000),
     defaultText: '10s',

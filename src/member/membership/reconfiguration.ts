@@ -15,6 +15,7 @@ import type { RaftNode } from '../../raft/node.js';
 import type { LogPosition, MemberChangeRequest } from '../../rpc/generated/raftkv.raft.js';
 import type { MemberContext } from '../context.js';
 import type { MemberErrorCode } from '../errors.js';
+import type { ConfirmMajority } from '../status/checks.js';
 
 export type ChangeRequest = Omit<MemberChangeRequest, 'change'> & { readonly change: MemberChange };
 
@@ -79,6 +80,7 @@ export class ReconfigurationQueue {
     private readonly applier: { readonly isInstalling: boolean },
     /** See `Autopilot.isMovingVotes`. */
     private readonly isMovingVotes: () => boolean,
+    private readonly confirmMajority: ConfirmMajority,
   ) {}
 
   /**
@@ -132,15 +134,29 @@ export class ReconfigurationQueue {
   async #decideNext(request: ChangeRequest, term: number): Promise<ChangeAnswer | null> {
     const { consensus, clock } = this.context;
     let emptyIndex: number | null = null;
+    const hasSuccessor = !this.#takesOwnVote(request.change) || (await this.#canOthersLead());
     while (!consensus.isStopped && consensus.isLeader && consensus.term === term) {
       if (this.canAppend && !this.isMovingVotes()) {
-        const answer = this.#attempt(request, emptyIndex);
+        const answer = this.#attempt(request, emptyIndex, hasSuccessor);
         if (answer) return answer;
         emptyIndex ??= this.node.appendEmptyEntry();
       }
       await clock.sleep(POLL_MS);
     }
     return null;
+  }
+
+  #takesOwnVote(change: MemberChange): boolean {
+    return (
+      (change.kind === 'remove' || change.kind === 'demote') && change.id === this.context.memberId
+    );
+  }
+
+  /** The health of the followers shows only that they reach this leader, and not each other. */
+  async #canOthersLead(): Promise<boolean> {
+    const { strictReconfigCheck, consensus } = this.context;
+    const { otherVoters } = consensus;
+    return !strictReconfigCheck || this.confirmMajority([otherVoters], otherVoters);
   }
 
   /**
@@ -163,7 +179,11 @@ export class ReconfigurationQueue {
    *
    * @param emptyIndex the index of that empty entry, or null if the entry has not been appended yet
    */
-  #attempt(request: ChangeRequest, emptyIndex: number | null): ChangeAnswer | null {
+  #attempt(
+    request: ChangeRequest,
+    emptyIndex: number | null,
+    hasSuccessor: boolean,
+  ): ChangeAnswer | null {
     const kv = this.context.kv();
     const { change, isRepeated } = request;
     const membership = { members: kv.members(), removed: kv.removedMembers };
@@ -186,6 +206,7 @@ export class ReconfigurationQueue {
     if (!changedMembers(membership.members, change).some(isVoter)) {
       return { case: 'refusal', value: 'MEMBER_NOT_ENOUGH_STARTED' };
     }
+    if (!hasSuccessor) return { case: 'refusal', value: 'MEMBER_UNHEALTHY' };
     return { case: 'appended', value: this.append(request) };
   }
 

@@ -1,11 +1,12 @@
 import { STOP_PART } from '../../lib/limits.js';
 import type { MemberId } from '../../raft/messages.js';
-import { hasQuorum, type RaftNode } from '../../raft/node.js';
+import { hasQuorum, type RaftNode, voterSets } from '../../raft/node.js';
 import type { DiskSpaceResponse } from '../../rpc/generated/raftkv.raft.js';
 import type { MemberContext } from '../context.js';
 import { MemberError } from '../errors.js';
 import type { KeySpace } from '../member-disk.js';
 import { transferToBest } from '../membership/membership.js';
+import type { ConfirmMajority } from '../status/checks.js';
 import type { SpaceReclaimer } from './space-reclaimer.js';
 
 /**
@@ -53,6 +54,7 @@ export class DiskSpace {
     private readonly reclaimer: SpaceReclaimer,
     /** See NoSpaceAlarm.update. */
     private readonly updateAlarm: () => Promise<void>,
+    private readonly confirmMajority: ConfirmMajority,
     /** Stops the member permanently. */
     private readonly leave: (reason: MemberError) => void,
   ) {}
@@ -103,7 +105,8 @@ export class DiskSpace {
     );
     const withSpace = answers.filter(({ hasSpace }) => hasSpace === true).map(({ voter }) => voter);
     const { configuration } = consensus;
-    const canLeave = hasQuorum(configuration, (id) => withSpace.includes(id));
+    const canLeave =
+      isExhausted && (await this.confirmMajority(voterSets(configuration), withSpace));
     const now = clock.now();
     // A silent voter counts as down only while this member has a leader. If there is no known
     // leader, this member itself may be the one that is cut off.
@@ -113,7 +116,7 @@ export class DiskSpace {
     const mayHaveSpace = (id: bigint) =>
       answers.some(({ voter, hasSpace }) => voter === id && hasSpace !== false);
     this.#lacksMajority = areDown || !hasQuorum(configuration, mayHaveSpace);
-    if (!isExhausted || !canLeave || consensus.isStopped) return;
+    if (!canLeave || consensus.isStopped) return;
     // Clear this member's alarm before it stops. Otherwise the alarm would block all puts until the
     // leader counts the member as down.
     await this.updateAlarm();

@@ -2,6 +2,7 @@
 import { groupBy } from '../../lib/group-by.js';
 import { shownName } from '../../lib/ids.js';
 import { ago, formatTime } from '../../lib/time-text.js';
+import { failureTolerance } from '../../lib/voters.js';
 import type {
   DescribedMember,
   Finding,
@@ -174,8 +175,6 @@ function* eachMember({ members, reports, hasMajority, disconnected }: Cluster): 
 
 /** Returns the pairs of running voters that have no connection to each other. */
 export function findDisconnected(voters: readonly DescribedMember[]): DescribedMember[][] {
-  const lacks = ({ status }: DescribedMember, { id }: Named) =>
-    status?.disconnectedIds.includes(id);
   const leader = voters.find(({ status }) => status?.health);
   const running = voters.filter((voter) =>
     voter.status
@@ -188,6 +187,33 @@ export function findDisconnected(voters: readonly DescribedMember[]): DescribedM
       .filter((other) => lacks(one, other) || lacks(other, one))
       .map((other) => [other, one]),
   );
+}
+
+/**
+ * Whether one of `members` could lead a majority of each of the voter `sets`. This gives permission
+ * to do without another voter, so unlike `findDisconnected`, it has no grace period.
+ */
+export function canFormMajority(
+  sets: readonly (readonly bigint[])[],
+  members: readonly Pick<DescribedMember, 'id' | 'status'>[],
+): boolean {
+  const staying = members.filter(
+    ({ id, status }) => status?.isStopping === false && sets.flat().includes(id),
+  );
+  return staying.some((leader) => {
+    const reached = staying.filter((other) => !lacks(leader, other) && !lacks(other, leader));
+    return failureTolerance(sets, (voter) => reached.some(({ id }) => id === voter)) >= 0;
+  });
+}
+
+/** See `StatusReporter.confirmMajority`. */
+export type ConfirmMajority = (
+  sets: readonly (readonly bigint[])[],
+  ids: readonly bigint[],
+) => Promise<boolean>;
+
+function lacks({ status }: Pick<DescribedMember, 'status'>, { id }: Pick<Named, 'id'>) {
+  return status?.disconnectedIds.includes(id);
 }
 
 function memberProblem(member: DescribedMember, appliedIndex: number): Finding | null {

@@ -13,7 +13,14 @@ import type {
 import type { MemberContext } from '../context.js';
 import type { Maintenance } from '../maintenance/maintenance.js';
 import { toMemberRecords } from '../membership/reconfiguration.js';
-import { checkReports, CONNECT_SECONDS, discovery, listNames } from './checks.js';
+import {
+  canFormMajority,
+  checkReports,
+  type ConfirmMajority,
+  CONNECT_SECONDS,
+  discovery,
+  listNames,
+} from './checks.js';
 import { finding } from './findings.js';
 import { currentHealth, type HealthCheck } from './health-check.js';
 import { checkLeaseLimit, etcdErrors, ownFindings } from './own-findings.js';
@@ -55,6 +62,8 @@ export class StatusReporter {
   isMajorityLost = false;
   /** The number of repair requests that this member is checking or has accepted. */
   ownRepairs = 0;
+  /** Whether this member has been told to stop. */
+  isStopping = false;
   readonly #startedAt: number;
   #recentHealth: Promise<ClusterHealth | undefined> | null = null;
 
@@ -116,16 +125,13 @@ export class StatusReporter {
   /**
    * Describes all members. A member that does not respond within an election timeout is listed
    * without a status. The leader is also asked to run a health check, for which it appends an empty
-   * entry. If `check` is `recent` and the leader has appended such an entry recently, it reuses
-   * that entry.
+   * entry.
    */
-  async describeMembers(check: 'new' | 'recent' = 'new'): Promise<readonly DescribedMember[]> {
-    const { kv, consensus, heartbeatIntervalMs, electionTimeoutMs } = this.context;
-    const maxAgeMs =
-      check === 'new' ? heartbeatIntervalMs : RECENT_CHECK_TIMEOUTS * electionTimeoutMs;
+  async describeMembers(): Promise<readonly DescribedMember[]> {
+    const { kv, consensus, heartbeatIntervalMs } = this.context;
     const { configuration } = consensus;
     const known = withUnknown(kv().members(), allMemberIds(configuration));
-    const statuses = await Promise.all(known.map(({ id }) => this.ask(id, maxAgeMs)));
+    const statuses = await Promise.all(known.map(({ id }) => this.ask(id, heartbeatIntervalMs)));
     const answers = statuses.flatMap((status) => status ?? []).sort(byLatestLog);
     // Prefer the leader that this member follows. If the cluster has split into two groups with
     // diverged logs, the other group has a leader too.
@@ -197,6 +203,12 @@ export class StatusReporter {
     const reply = await peerClient?.callPeer(id, { originId: memberId, request }, timeoutMs);
     return reply?.response?.case === 'status' ? reply.response.value : undefined;
   }
+
+  /** Asks the members with these ids. See `canFormMajority`. */
+  readonly confirmMajority: ConfirmMajority = async (sets, ids) => {
+    const asked = ids.map(async (id) => ({ id, status: await this.ask(id) }));
+    return canFormMajority(sets, await Promise.all(asked));
+  };
 
   /** Asks a peer about the work of its application. Undefined if the peer does not answer. */
   async askAboutWork(id: bigint): Promise<WorkResponse | undefined> {
@@ -279,6 +291,7 @@ export class StatusReporter {
       errors: etcdErrors(this.maintenance),
       findings: [...findings, ...this.certificateFindings()],
       disconnectedIds: this.disconnectedIds,
+      isStopping: this.isStopping,
       secondClusterUrl: this.secondClusterUrl,
       discoveryGaps: this.discoveryGaps,
       backups: this.describeBackups?.(),

@@ -1,5 +1,6 @@
 import { once } from 'node:events';
 import { connect, createServer, type Socket } from 'node:net';
+import { setTimeout as sleep } from 'node:timers/promises';
 
 /** The network link of a member: connections to `port` go to its peer port `target`. */
 export class Link {
@@ -38,15 +39,20 @@ export class Link {
 
   #carry(from: Socket, to: Socket, direction: 'incoming' | 'outgoing'): void {
     this.#sockets.add(from.setNoDelay());
+    let delivered = Promise.resolve();
     from.on('data', (bytes: Buffer) => {
       const now = performance.now();
       const sendingMs = (1_000 * bytes.length) / this.bytesPerSecond;
       const sentAt = Math.max(now, this.#freeAt[direction]) + sendingMs;
       this.#freeAt[direction] = sentAt;
       from.pause();
-      setTimeout(() => to.write(bytes, () => from.resume()), sentAt - now + this.delayMs);
+      delivered = sleep(sentAt - now + this.delayMs).then(
+        () => void to.write(bytes, () => from.resume()),
+      );
     });
-    from.on('error', () => from.destroy()).on('close', () => to.destroy());
+    from
+      .on('error', () => from.destroy())
+      .on('close', () => void delivered.then(() => to.destroy()));
     this.onConnection?.(from);
   }
 }

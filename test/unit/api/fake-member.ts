@@ -229,6 +229,7 @@ export class FakeMember implements MemberApi {
   health: ClusterHealth | undefined;
   readonly reporter: MemberApi['reporter'] = {
     isolation: undefined,
+    isStopping: false,
     recentHealth: async () => this.health,
     describeMembers: async () =>
       this.records.map((record) => DescribedMember.decode(DescribedMember.encode(record))),

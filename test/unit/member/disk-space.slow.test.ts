@@ -18,7 +18,10 @@ const RESERVE_BYTES = 128 * MIB;
  * Three members in this process whose disks a test can fill. They reach each other unless one has
  * stopped.
  */
-async function startCluster(t: TestContext): Promise<readonly Started[]> {
+async function startCluster(
+  t: TestContext,
+  isConnected: (peer: MemberId) => boolean = () => true,
+): Promise<readonly Started[]> {
   const members = new Map<MemberId, Member>();
   const call = async <T>(
     peer: MemberId,
@@ -39,6 +42,7 @@ async function startCluster(t: TestContext): Promise<readonly Started[]> {
   };
   const peerClient: PeerClient = {
     callPeer: (peer, request) => call(peer, (to) => to.callPeer(request)),
+    isConnected,
   };
   const started: Started[] = [];
   for (const memberId of IDS) {
@@ -84,6 +88,16 @@ test('a member stops before its disk is full, and the other members continue', a
     ['MEMBER_DISK_FULL'],
   );
   for (const { member } of cluster) if (member !== full.member) await put(member, 'key');
+});
+
+test('a member with a full disk stays while the others cannot reach each other', async (t) => {
+  let areConnected = false;
+  const [full] = (await startCluster(t, (peer) => areConnected || peer === 1n)) as [Started];
+  full.disk.freeBytes = RESERVE_BYTES / 2 - 1;
+  await until('it has decided', () => full.member.isStopped || alarmsOf(full).length > 0);
+  assert.equal(full.member.isStopped, false);
+  areConnected = true;
+  await until('the member has stopped', () => full.member.isStopped);
 });
 
 test('rejects puts, but not deletions, while two of three disks are almost full', async (t) => {

@@ -118,7 +118,7 @@ test('a voter cannot stop while the majority needs it', async () => {
   const { sim, hosts, hangDisk, get } = await idleCluster();
   const [, hanging, other] = hosts;
   assert.equal((await get(other, '/can-stop')).status, 200);
-  await sim.pass(6 * electionTimeoutMs);
+  await sim.pass(electionTimeoutMs);
   hangDisk(hanging, 10);
   assert.equal((await get(other, '/can-stop')).status, 503);
   assert.equal((await get(hanging, '/can-stop')).status, 200);

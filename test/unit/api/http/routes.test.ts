@@ -34,7 +34,7 @@ const states = {
 const HEALTHY = '{"health":"true","reason":""}';
 const LATE = 'etcdserver: request timed out';
 const LOCAL_CHECKS = '[+]data_corruption ok\n[+]serializable_read ok\n';
-const LAST_CHECKS = '[+]non_learner ok\n[+]disk_space ok\n[+]commit ok\n';
+const LAST_CHECKS = '[+]non_learner ok\n[+]disk_space ok\n[+]commit ok\n[+]shutdown ok\n';
 
 for (const [state, path, status, text] of [
   ['is healthy', '/health', 200, HEALTHY],
