@@ -54,7 +54,7 @@ function replacements() {
     ],
     'docs/how-to/compose.md': [['In a clone of the repository', `In [a clone](${repository})`]],
     'docs/how-to/kubeadm.md': [
-      ['Build the image ... can reach.', `Check that the nodes can pull \`${image}\`.`],
+      ['Build the image ... as its tag.', `Check that the nodes can pull \`${image}\`.`],
       [', and set `image` in it', ''],
     ],
     'docs/how-to/kubernetes.md': [
@@ -70,9 +70,9 @@ function replacements() {
     ],
     'config/kubernetes/kubeadm/etcd+json.yaml': [
       ['Set `image` to ... container # runs', 'The container runs'],
-      ['raftkv:latest', image],
+      ['raftkv:1.0.0', image],
     ],
-    'config/kubernetes/static-pod.yaml': [['raftkv:latest', image]],
+    'config/kubernetes/static-pod.yaml': [['raftkv:1.0.0', image]],
     'examples/counter.ts': [['npm start', 'npx raftkv dev']],
   };
 }

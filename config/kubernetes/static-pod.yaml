@@ -37,7 +37,7 @@ spec:
         - --snapshot-count=10000
         - --trusted-ca-file=/etc/kubernetes/pki/etcd/ca.crt
         - --watch-progress-notify-interval=5s
-      image: raftkv:latest
+      image: raftkv:1.0.0
       imagePullPolicy: IfNotPresent
       livenessProbe:
         failureThreshold: 8

@@ -6,7 +6,7 @@ import { renameFile, replaceFile, syncFile } from '../lib/files.js';
 import type { Logger } from '../lib/logger.js';
 import type { DataFolders } from '../lifecycle/set-aside.js';
 import { StorageError } from '../raft/errors.js';
-import { storedIdentity } from '../storage/data-directory.js';
+import { ETCD_FOLDER, storedIdentity } from '../storage/data-directory.js';
 import { DamageError } from '../storage/errors.js';
 import { SET_ASIDE } from '../storage/files.js';
 import type { MemberMarker } from '../storage/member-store.js';
@@ -25,7 +25,7 @@ export async function identityAtStart(
   if (stored) return stored;
   // Refuse a directory that contains etcd's data. If a new cluster started in it, clients would
   // think that all keys had been deleted.
-  if (existsSync(join(config.dataDir, 'member', 'snap', 'db'))) {
+  if (existsSync(join(config.dataDir, ETCD_FOLDER, 'snap', 'db'))) {
     throw new ConfigError(
       `data directory ${config.dataDir} contains etcd's data; ` +
         'restore a backup to an empty directory with ' +

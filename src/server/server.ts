@@ -12,7 +12,7 @@ import type { Policy } from '../lifecycle/decision.js';
 import { Lifecycle } from '../lifecycle/lifecycle.js';
 import type { Site } from '../lifecycle/ports.js';
 import { assertCanListen } from '../net/listener.js';
-import { hasData } from '../storage/data-directory.js';
+import { hasData, keepEtcdOut } from '../storage/data-directory.js';
 import { waitForDiskSpace } from '../storage/files.js';
 import { removeGarbage } from '../storage/garbage.js';
 import { openDataDirectory } from '../storage/leveldb/level-disk.js';
@@ -120,6 +120,7 @@ async function openSite(startup: Startup, signal: AbortSignal): Promise<Site<Ser
     bufferScale: heapLimits().bufferScale,
   });
   resources.add(() => directory.close());
+  await keepEtcdOut(dataDir);
   await removeDownload(dataDir);
   const { disk } = directory;
   const mayRestore = restoreFrom === null ? backups !== null : restoreFrom !== NO_RESTORE;

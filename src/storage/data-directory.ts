@@ -1,4 +1,4 @@
-import { readFile } from 'node:fs/promises';
+import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { asError, RaftkvError } from '../lib/errors.js';
 import { StorageError } from '../raft/errors.js';
@@ -6,6 +6,20 @@ import { RAFT_DATABASES } from './disk.js';
 import { LogElsewhereError } from './errors.js';
 import { errorCode, exists, nullIfMissing } from './files.js';
 import { type MemberMarker, readMemberMarker } from './member-store.js';
+
+/** The folder of a data directory in which etcd keeps all its files. */
+export const ETCD_FOLDER = 'member';
+
+/**
+ * Puts a plain file in the place of etcd's folder, which makes etcd refuse the directory. Otherwise
+ * etcd would ignore our files and serve an empty store, as when kubeadm runs without its patches.
+ */
+export async function keepEtcdOut(dataDir: string): Promise<void> {
+  const path = join(dataDir, ETCD_FOLDER);
+  if (await exists(path)) return;
+  const text = 'This directory belongs to raftkv. This file keeps etcd from starting in it.\n';
+  await writeFile(path, text, { mode: 0o600 });
+}
 
 /**
  * Returns the identity stored in the directory, or null if no member has started there.

@@ -5,7 +5,8 @@
 # Set `image` to the one that you have built with the Dockerfile of this repository. The container
 # runs as root, because the files that kubeadm creates belong to root.
 
-- { op: replace, path: /spec/containers/0/image, value: 'raftkv:latest' }
+# `kubeadm upgrade` fails unless the tag is a version.
+- { op: replace, path: /spec/containers/0/image, value: 'raftkv:1.0.0' }
 - { op: replace, path: /spec/containers/0/command/0, value: server }
 - { op: add, path: /spec/containers/0/command/0, value: raftkv }
 - { op: add, path: /spec/containers/0/securityContext, value: { runAsUser: 0, runAsGroup: 0 } }

@@ -9,6 +9,7 @@ import {
 } from '../../config/initial-cluster.js';
 import { checkWalDir } from '../../config/server-config.js';
 import { missingDirectories, PARTIAL } from '../../lib/files.js';
+import { ETCD_FOLDER, keepEtcdOut } from '../../storage/data-directory.js';
 import { kvDatabase, RAFT_DATABASES } from '../../storage/disk.js';
 import { removeDurably } from '../../storage/files.js';
 import { LOCK_NAME } from '../../storage/leveldb/directory-lock.js';
@@ -97,7 +98,9 @@ export async function restoreBackup(restore: Restore): Promise<number> {
 /** @param paths the member's data and log directories. One may be inside the other */
 async function requireEmpty(path: string, paths: readonly string[]): Promise<void> {
   const inner = paths.map((other) => relative(path, other).split(sep)[0]);
-  const names = await readdir(path);
+  const names = (await readdir(path, { withFileTypes: true }))
+    .filter((entry) => !(entry.name === ETCD_FOLDER && entry.isFile()))
+    .map(({ name }) => name);
   const found = names.find((name) => !IGNORED_NAMES.includes(name) && !inner.includes(name));
   if (found === undefined) return;
   throw new ConfigError(
@@ -120,6 +123,7 @@ async function fillOrEmpty(
     await assertNoData(disk);
     try {
       await restoreMember(disk, backup, options);
+      await keepEtcdOut(dataDir);
     } catch (thrown) {
       // MEMBER_FILE marks the restore as unfinished. Remove it after the data, so that a crash
       // during the cleanup cannot leave partial data that a member would start with.

@@ -1,12 +1,14 @@
 import assert from 'node:assert/strict';
-import { readFileSync } from 'node:fs';
+import { mkdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { parse } from 'yaml';
+import { documentedCommands, missing, run, shell } from '../../support/programs.js';
 import { Authority } from '../../unit/tls/certificates.js';
 import { freePort } from '../cluster/ports.js';
 import { daemons, logLines, options, raftkv } from './daemon.js';
 
-const { place, start } = daemons();
+const { folder, place, serving, start } = daemons();
 const authority = new Authority('etcd-ca');
 after(() => authority.remove());
 
@@ -40,9 +42,16 @@ test(
       ['/etc/kubernetes/pki/etcd/peer.key', peers.key],
       ['/etc/kubernetes/pki/etcd/ca.crt', authority.ca],
     ] as const;
-    const command = pod.spec.containers[0].command
-      .slice(1)
-      .map((word) => replacements.reduce((text, [from, to]) => text.replace(from, to), word));
+    const adapt = (original: string) =>
+      replacements.reduce((text, [from, to]) => text.replace(from, to), original);
+    const command = pod.spec.containers[0].command.slice(1).map(adapt);
+    const [, guide = ''] = documentedCommands(
+      'docs/how-to/kubeadm.md',
+      'On the control plane nodes',
+    );
+    const maintenance = guide
+      .replaceAll('$pki', /pki=(.*)/.exec(guide)?.[1] ?? '')
+      .replace(/kubectl exec .* -- /, 'bin/');
     const tls = [`--cacert=${authority.ca}`, `--cert=${apiServer.cert}`, `--key=${apiServer.key}`];
 
     for (const expected of ['', 'k\nv\n']) {
@@ -60,8 +69,45 @@ test(
         );
         assert.equal((await raftkv([endpoint, ...tls, 'put', 'k', 'v'])).stdout, 'OK\n');
       }
+      assert.match(await shell(adapt(maintenance)), /started, control-plane[^]*Snapshot saved/);
       member.signal('SIGTERM');
       assert.equal(await member.ended, 0);
     }
   },
 );
+
+test('etcd cannot start in a directory that raftkv has used or restored', options, async (t) => {
+  const [used, restored] = [await place('used'), await place('restored')];
+  const backup = join(folder, 'backup.db');
+  const member = await serving(used);
+  await raftkv([`--endpoints=${used.endpoint}`, 'snapshot', 'save', backup]);
+  await member.kill();
+  const restore = (dataDir: string) =>
+    raftkv(['snapshot', 'restore', backup, `--data-dir=${dataDir}`]);
+  await restore(restored.dataDir);
+
+  for (const { name, dataDir, endpoint, args } of [used, restored]) {
+    assert.ok(statSync(join(dataDir, 'member')).isFile());
+    await t.test(`etcd refuses the ${name} directory`, { skip: missing('etcd') }, async () => {
+      const flags = [...args.slice(1), `--advertise-client-urls=${endpoint}`];
+      await assert.rejects(run('etcd', flags, { timeout: 60_000 }), /not a directory/);
+    });
+  }
+
+  await t.test('a member starts although etcd has run in its directory before', async () => {
+    rmSync(join(used.dataDir, 'member'));
+    mkdirSync(join(used.dataDir, 'member/snap'), { recursive: true });
+    writeFileSync(join(used.dataDir, 'member/snap/db'), '');
+    await serving(used);
+  });
+
+  await t.test("a restore refuses etcd's folder, but accepts our file", async () => {
+    const dataDir = join(folder, 'other');
+    const path = join(dataDir, 'member');
+    mkdirSync(path, { recursive: true });
+    assert.match((await restore(dataDir)).stderr, /is not empty: it contains member/);
+    rmSync(path, { recursive: true });
+    writeFileSync(path, '');
+    assert.equal((await restore(dataDir)).code, 0);
+  });
+});

@@ -326,7 +326,7 @@ test('a backup that does not fit into the heap is neither restored nor loaded', 
   setEnvironment(t, { NODE_OPTIONS: '--max-old-space-size=24' });
   await assert.rejects(member.start(), /does not fit into the heap.*--max-old-space-size/);
   assert.deepEqual(
-    readdirSync(member.dataDir).filter((name) => /^kv|^raft|^member/.test(name)),
+    readdirSync(member.dataDir).filter((name) => /^kv|^raft|^member\./.test(name)),
     [],
   );
 
