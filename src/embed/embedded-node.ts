@@ -161,6 +161,8 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
       const call = { signal: over, timeoutMs: Infinity, waitForReady: true };
       await client.get('\0', { keysOnly: true }, call);
     } catch (thrown) {
+      // This error may end the process, which must not happen during the member's hand-over.
+      if (client.closed.aborted) await this.#closing?.catch(() => undefined);
       throw over.aborted ? over.reason : thrown;
     } finally {
       ended.abort(null);

@@ -10,7 +10,7 @@ import { startNode } from '../../../src/embed/embedded-node.js';
 import { nodeConfig, type NodeOptions } from '../../../src/embed/node-options.js';
 import { silentLogger } from '../../../src/lib/logger.js';
 import { until } from '../../support/until.js';
-import { atEnd, cleanUp, folder, freeUrl, start } from './support.js';
+import { atEnd, cleanUp, folder, freeUrl, plan, start } from './support.js';
 
 afterEach(cleanUp);
 
@@ -154,6 +154,14 @@ test('rejects ports in use and unusable directories, and releases what it has op
   });
   await (await start({ dataDir })).ready();
   await node.ready();
+});
+
+test('ready rejects only after a close has ended, because its error may end the process', async () => {
+  const node = await start({ initialCluster: await plan(3) });
+  const ready = node.ready({ timeoutMs: Infinity });
+  void node.close();
+  await assert.rejects(ready, { code: 'NODE_CLOSED' });
+  assert.throws(() => node.client(), { code: 'NODE_CLOSED' });
 });
 
 test('a signal cancels the start, and closes a started node', async () => {
