@@ -16,48 +16,75 @@
  *
  * On several machines all replicas have the same settings: PEERS=api-headless:2380 and PEER_SECRET.
  * The secret (openssl rand -hex 32) authenticates the replicas and encrypts their traffic.
+ * The folder kubernetes has an image and a manifest for this service.
  */
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import Fastify from 'fastify';
 import { type AssignedItem, type JobRun, json, startNode } from 'raftkv';
 
-const { PORT = 3000, PEERS = '', PEER_URL, PEER_SECRET } = process.env;
+const { PORT = 3000, PEERS = '', PEER_URL, PEER_SECRET, ZONE } = process.env;
 const { SCHEDULE = '* * * * *', REPORT_MS = 20_000, TENANTS = 'a,b,c,d,e,f' } = process.env;
 
 const app = Fastify({ logger: true });
 
-// Without dataDir, the member's files are in TMPDIR. A replica reuses them after a crash, and
-// deletes them when it has left the cluster. In Kubernetes, mount an emptyDir volume at /tmp.
-const node = await startNode({
-  cluster: { discover: PEERS.split(','), secret: PEER_SECRET },
-  ...(PEER_URL && { listenPeerUrls: [PEER_URL] }),
-  logger: app.log.child({ part: 'raftkv' }),
-});
-await node.ready({ timeoutMs: Infinity });
-const coordinator = node.coordinator();
+// Handle signals before the start, which can wait for a long time. The first process of a container
+// ignores a signal for which it has no handler.
+const stopping = new AbortController();
+async function stop(): Promise<void> {
+  if (app.server.listening) await app.close(); // waits for requests
+  stopping.abort();
+}
+process.once('SIGTERM', () => void stop()).once('SIGINT', () => void stop());
 
-// Requests read the flags from memory. A watch keeps the copy of each replica up to date.
-const storedFlags = coordinator.namespace('flags/', { codec: json<boolean>() });
-const flags = await storedFlags.mirror('', {
-  onStale: (isStale) => app.log.warn(isStale ? 'the flags may be old' : 'the flags are up to date'),
-});
+try {
+  // Without dataDir, the member's files are in TMPDIR. A replica reuses them after a crash, and
+  // deletes them when it has left the cluster.
+  const node = await startNode({
+    cluster: { discover: PEERS.split(','), secret: PEER_SECRET, zone: ZONE },
+    ...(PEER_URL && { listenPeerUrls: [PEER_URL] }),
+    logger: app.log.child({ part: 'raftkv' }),
+    // Cancels the start, or closes the node: it waits for running work, and hands over its vote.
+    signal: stopping.signal,
+  });
+  await node.ready({ timeoutMs: Infinity });
+  const coordinator = node.coordinator();
 
-app.get('/checkout', () => ({ checkout: flags.get('new-checkout') ? 'new' : 'old' }));
-app.put<{ Params: { name: string }; Body: boolean }>(
-  '/flags/:name',
-  { schema: { body: { type: 'boolean' } } },
-  ({ params, body }) => storedFlags.put(params.name, body),
-);
+  // Requests read the flags from memory. A watch keeps the copy of each replica up to date.
+  const storedFlags = coordinator.namespace('flags/', { codec: json<boolean>() });
+  const flags = await storedFlags.mirror('', {
+    onStale: (isStale) =>
+      app.log.warn(isStale ? 'the flags may be old' : 'the flags are up to date'),
+  });
 
-// Each tick runs on one replica, and only one tick runs at a time. Every report is needed, so all
-// ticks that were missed during an outage run later. If an attempt throws, hangs, crashes or is
-// interrupted by a deploy, the tick runs again. Failures go to the logger.
-const reports = coordinator.job('reports', { cron: SCHEDULE, timezone: 'UTC' }, sendReport, {
-  catchUp: 'all',
-  maxRunMs: 5 * 60_000,
-  backoffMs: 1_000,
-});
+  app.get('/checkout', () => ({ checkout: flags.get('new-checkout') ? 'new' : 'old' }));
+  app.put<{ Params: { name: string }; Body: boolean }>(
+    '/flags/:name',
+    { schema: { body: { type: 'boolean' } } },
+    ({ params, body }) => storedFlags.put(params.name, body),
+  );
+
+  // Each tick runs on one replica, and only one tick runs at a time. Every report is needed, so
+  // all ticks that were missed during an outage run later. If an attempt throws, hangs, crashes or
+  // is interrupted by a deploy, the tick runs again. Failures go to the logger.
+  const reports = coordinator.job('reports', { cron: SCHEDULE, timezone: 'UTC' }, sendReport, {
+    catchUp: 'all',
+    maxRunMs: 5 * 60_000,
+    backoffMs: 1_000,
+  });
+
+  // Each tenant is assigned to one replica, and moves only after serveTenant has returned.
+  const tenants = coordinator.assign('tenants', TENANTS.split(','), serveTenant);
+
+  app.get('/work', async () => ({ tenants: tenants.owned, reports: await reports.status() }));
+
+  // The port opens only now, so a deploy waits until this replica is a full member.
+  app.get('/readyz', () => 'ok');
+  const host = PEER_URL ? 'localhost' : '0.0.0.0';
+  await app.listen({ port: Number(PORT), host, signal: stopping.signal });
+} catch (error) {
+  if (!stopping.signal.aborted) throw error;
+}
 
 async function sendReport({ tick, signal }: JobRun): Promise<void> {
   app.log.info({ tick }, 'sending the report');
@@ -70,23 +97,8 @@ async function sendReport({ tick, signal }: JobRun): Promise<void> {
   }
 }
 
-// Each tenant is assigned to one replica, and moves to another only after serveTenant has returned.
-const tenants = coordinator.assign('tenants', TENANTS.split(','), serveTenant);
-
 async function serveTenant({ item: tenant, signal, token }: AssignedItem): Promise<void> {
   app.log.info({ tenant, token }, 'serving the tenant');
   await once(signal, 'abort');
   app.log.info({ tenant, token }, 'released the tenant');
 }
-
-app.get('/work', async () => ({ tenants: tenants.owned, reports: await reports.status() }));
-
-// The port opens only now, so a deploy waits until this replica is a full member.
-app.get('/readyz', () => 'ok');
-await app.listen({ port: Number(PORT), host: PEER_URL ? 'localhost' : '0.0.0.0' });
-
-async function stop(): Promise<void> {
-  await app.close(); // waits for requests
-  await node.close(); // waits for the running work, then hands this member's vote to another one
-}
-process.once('SIGTERM', () => void stop()).once('SIGINT', () => void stop());

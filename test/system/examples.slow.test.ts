@@ -94,3 +94,14 @@ test('examples/service.ts shares flags and tenants, runs each tick once, and sto
   }
   assert.deepEqual(runs(), [...new Set(runs())]);
 });
+
+test('examples/service.ts stops cleanly while it waits for the other replicas', async (t) => {
+  const settings = { PEERS: `127.0.0.1:${await freePort()}`, TMPDIR: folder() };
+  const replica = new Running([installExample(folder())], settings, {
+    program: [process.execPath],
+  });
+  t.after(() => replica.kill());
+  await replica.said(/waiting to join a cluster/);
+  replica.signal('SIGTERM');
+  assert.equal(await replica.ended, 0, replica.output);
+});

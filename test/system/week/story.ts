@@ -15,12 +15,12 @@ import { assertExclusive, isRunning, REPORT, workOf } from './work.js';
  * handles, ends it at once.
  */
 export const SEND_INVOICES = `
-const stopping = new Promise((resolve) => process.once('SIGTERM', resolve));
+const terminated = new Promise((resolve) => process.once('SIGTERM', resolve));
 export async function sendInvoices({ tick }: { tick: Date }) {
   const log = (msg: string) => console.log(JSON.stringify({ time: Date.now(), msg, tick }));
   await new Promise((resolve) => {
     process.once('SIGWINCH', resolve);
-    void stopping.then(() => setTimeout(resolve, 3000));
+    void terminated.then(() => setTimeout(resolve, 3000));
     log('sending the report');
   });
   log('sent the report');
@@ -99,8 +99,25 @@ const EVENTS: Readonly<Record<string, (service: Service) => Promise<void>>> = {
   },
 };
 
+/**
+ * Stops a replica that waits for the others. SEND_INVOICES listens for SIGTERM, so the signal does
+ * not end the process by itself, just as in the first process of a container.
+ */
+async function stopDuringStart(sandbox: Sandbox, application: Application): Promise<void> {
+  const ready = ({ process }: Replica) => process.said(/waiting to join a cluster/);
+  const service = new Service(sandbox, inContainers({ ...application, ready }));
+  try {
+    await service.startOnNewHosts(1);
+    service.running[0]?.process.signal('SIGTERM');
+    await until('SIGTERM has ended the start', () => service.running.length === 0);
+  } finally {
+    await Promise.all(service.running.map((replica) => replica.kill()));
+  }
+}
+
 /** After each event the job must continue. Only a crash may interrupt or repeat a tick. */
 export async function playStory(sandbox: Sandbox, application: Application): Promise<void> {
+  await stopDuringStart(sandbox, application);
   const service = new Service(sandbox, inContainers(application));
   try {
     for (const [name, happen] of Object.entries(EVENTS)) {
