@@ -4,6 +4,14 @@ configuration of the members, so it needs their image, variables and files.
 */}}
 
 {{/*
+The name at which commands in a pod call its member. `hostAliases` maps it to loopback, because DNS
+can still have the address of the previous pod. The wildcard in the certificate covers this name.
+*/}}
+{{- define "raftkv.localHost" -}}
+localhost.{{ include "raftkv.fullname" . }}-peers.{{ include "raftkv.namespace" . }}.svc
+{{- end }}
+
+{{/*
 The options of a member, and of commands that run in its pod. None depends on `replicas`, so that
 scaling restarts no pod.
 */}}
@@ -23,7 +31,7 @@ listen-peer-urls: {{ $scheme }}://0.0.0.0:2380
 listen-metrics-urls: http://0.0.0.0:2381
 advertise-client-urls: {{ $scheme }}://$(POD_NAME).{{ $peers }}:2379
 initial-advertise-peer-urls: {{ $scheme }}://$(POD_NAME).{{ $peers }}:2380
-endpoints: {{ $scheme }}://$(POD_NAME).{{ $peers }}:2379
+endpoints: {{ $scheme }}://{{ include "raftkv.localHost" . }}:2379
 {{- if .Values.tls.existingSecret }}
 cert-file: /run/raftkv/tls/tls.crt
 key-file: /run/raftkv/tls/tls.key
@@ -152,7 +160,10 @@ imagePullSecrets:
 {{- end }}
 {{- include "raftkv.unlessEmpty" (pick .Values "nodeSelector" "tolerations" "priorityClassName") }}
 {{- include "raftkv.unlessEmpty" (pick .Values "schedulerName" "runtimeClassName") }}
-{{- include "raftkv.unlessEmpty" (pick .Values "hostAliases" "dnsConfig") }}
+{{- include "raftkv.unlessEmpty" (pick .Values "dnsConfig") }}
+{{- /* An address may appear only once, so leave 127.0.0.1 to the values. */}}
+{{- $local := dict "ip" "127.0.0.79" "hostnames" (include "raftkv.localHost" . | list) }}
+hostAliases: {{- append (.Values.hostAliases | default list) $local | toYaml | nindent 2 }}
 volumes:
   - { name: tmp, emptyDir: {} }
   - { name: scripts, configMap: { name: {{ include "raftkv.fullname" . }}-scripts } }
