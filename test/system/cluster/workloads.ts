@@ -141,15 +141,19 @@ export class Increments {
   #lastToken = 0;
   readonly #workloads: readonly Workload[];
 
-  private constructor(private readonly clients: readonly Coordinator[]) {
+  private constructor(
+    private readonly clients: readonly Coordinator[],
+    private readonly isExcused: typeof mayBeApplied,
+  ) {
     this.#workloads = clients.map(
       (client) => new Workload('increments', () => this.#increment(client)),
     );
   }
 
-  static async start(options: ConnectOptions): Promise<Increments> {
+  /** @param isExcused whether a write may fail with this error */
+  static async start(options: ConnectOptions, isExcused = mayBeApplied): Promise<Increments> {
     const patient = { ...options, defaultTimeoutMs: INCREMENT_TIMEOUT_MS, closeGraceMs: 0 };
-    return new Increments([await connect(patient), await connect(patient)]);
+    return new Increments([await connect(patient), await connect(patient)], isExcused);
   }
 
   /** Runs a step between increments of both clients, and prints the longest pause. */
@@ -184,13 +188,13 @@ export class Increments {
     this.#lastToken = lock.token;
     await this.#assertCount(client);
     // The outcome of a write is unknown if its member is killed. The lock allows a repetition.
-    await insist(() => client.put(this.#key, String(this.count + 1)), mayBeApplied);
+    await insist(() => client.put(this.#key, String(this.count + 1)), this.isExcused);
     this.count++;
     this.#longestPauseMs = Math.max(this.#longestPauseMs, performance.now() - this.#lastAt);
     this.#lastAt = performance.now();
     await sleep(PAUSE_MS);
     await lock.release();
     // A release gives up while all members are down, and the lock would stay for its TTL.
-    await insist(() => client.delete(lock.key), mayBeApplied);
+    await insist(() => client.delete(lock.key), this.isExcused);
   }
 }

@@ -28,9 +28,9 @@ describe('with storage', () => {
     assert.deepEqual(members.map(({ zone }) => zone).sort(), ['a', 'b', 'c']);
   });
 
-  release.change('3, 7, 3 replicas', () => release.scale(7, 3));
+  release.plannedChange('3, 7, 3 replicas', () => release.scale(7, 3));
 
-  release.change('a rolling update keeps the members', async () => {
+  release.plannedChange('a rolling update keeps the members', async () => {
     const earlier = await release.settled();
     const first = release.pod(0);
     await release.set('options.snapshot-count=5000');
@@ -64,7 +64,7 @@ describe('with storage', () => {
     assertReplaced(earlier, await release.settled());
   });
 
-  release.change('the disruption budget lets a drain evict one pod, not two', async () => {
+  release.plannedChange('the disruption budget lets a drain evict one pod, not two', async () => {
     const evict = (name: string) =>
       api.send('POST', `/api/v1/namespaces/storage/pods/${name}/eviction`, { metadata: { name } });
     const evicted = release.pod(1);
@@ -107,13 +107,13 @@ describe('without storage', () => {
     await release.settled();
   });
 
-  release.change('a rolling update replaces every member', async () => {
+  release.plannedChange('a rolling update replaces every member', async () => {
     const earlier = await release.settled();
     await release.set('allowBootstrap=false');
     assertReplaced(earlier, await release.settled(), 'raftkv-0', 'raftkv-1', 'raftkv-2');
   });
 
-  release.change('3, 7, 3, 1, 3 replicas', () => release.scale(7, 3, 1, 3));
+  release.plannedChange('3, 7, 3, 1, 3 replicas', () => release.scale(7, 3, 1, 3));
 
   release.change('kill -9 of the leader, and a new pod', async () => {
     const earlier = await release.settled();
@@ -130,7 +130,7 @@ describe('from one replica', () => {
     await release.settled(1);
   });
 
-  release.change('to 5 voters in one step, and then to 3', async () => {
+  release.plannedChange('to 5 voters in one step, and then to 3', async () => {
     await release.set('replicas=5,voters=5');
     await release.settled(5, 5);
     await release.set('voters=3');

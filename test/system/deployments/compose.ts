@@ -10,6 +10,7 @@ import {
   assertReplaced,
   assertReturnsFromBackup,
   leaderOf,
+  testPlanned,
   testUnderLoad,
 } from './support.js';
 
@@ -84,7 +85,7 @@ describe('docker-compose.yml', () => {
   });
 
   // As in docs/how-to/compose.md.
-  testUnderLoad('backups are turned on at one member after the other', clients, async () => {
+  testPlanned('backups are turned on at one member after the other', clients, async () => {
     write('.env', 'BACKUP_DIR=/backups\nBACKUP_INTERVAL=5s\n');
     for (const member of MEMBERS) await compose(`up --wait --no-deps ${member}`);
     await eventually(members);
@@ -96,6 +97,20 @@ describe('docker-compose.yml', () => {
       await Promise.all(MEMBERS.map(removeVolume));
       await compose('up --wait');
     }));
+});
+
+test('examples/kubernetes/Dockerfile runs the example, which stops during its start', async (t) => {
+  const name = `${NAME}-api`;
+  const commands = readProjectFile('examples/kubernetes/Dockerfile').match(/(?<=^# {3}).*/gm) ?? [];
+  const build = commands.join('\n').replace('api:1', `${name} --network host`);
+  // The project is built already.
+  await shell(`export TMPDIR=${folder} npm_config_ignore_scripts=true\n${build}`);
+  t.after(() => shell(`docker rm --force ${name}; docker rmi ${name}`));
+  await shell(`docker run --detach --name ${name} --network none --read-only --tmpfs /tmp \\
+    --env PEERS=127.0.0.1:2380 ${name}`);
+  await eventually(async () => assert.match(await shell(`docker logs ${name}`), /waiting to join/));
+  await shell(`docker stop -t 60 ${name}`);
+  assert.equal(await shell(`docker wait ${name}`), '0\n');
 });
 
 const canOwnKeys = [0, CONTAINER_USER].includes(process.getuid?.() ?? -1);

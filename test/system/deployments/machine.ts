@@ -48,6 +48,7 @@ export class Machine {
       exec systemd-nspawn --boot --directory=${this.root} --machine=${this.name} \\
         --network-namespace-path=${this.host.namespace} \\
         --bind-ro=/usr --bind-ro='${PROJECT}:/opt/raftkv' --register=no --keep-unit \\
+        --bind-ro='${process.execPath}:/usr/bin/node' \\
         --link-journal=no --console=passive --resolv-conf=off --timezone=off \\
         systemd.unit=multi-user.target`;
     const nspawn = startLogged(`${this.root}.log`, ['sh', '-ec', script]);

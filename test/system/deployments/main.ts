@@ -2,13 +2,17 @@
 import { spawnSync } from 'node:child_process';
 import { dirname, join } from 'node:path';
 import { parseArgs } from 'node:util';
-import { missing, succeeds } from '../../support/programs.js';
+import { missing, readProjectFile, succeeds } from '../../support/programs.js';
 import { isPrivileged, whyNoSandbox } from '../names/sandbox.js';
 
 const needsRoot = (...programs: string[]) =>
   missing(...programs) || (isPrivileged ? whyNoSandbox() : 'needs root, and namespaces');
 
+const IMAGE_NODE = Number(/FROM node:(\d+)/.exec(readProjectFile('Dockerfile'))?.[1]);
+
 const needsKubernetes = () =>
+  (parseInt(process.versions.node) < IMAGE_NODE &&
+    `needs Node.js ${IMAGE_NODE}, as the image has`) ||
   missing('helm', 'kubectl', 'kube-apiserver', 'kube-controller-manager', 'kube-scheduler') ||
   needsRoot('bwrap', 'setpriv');
 
@@ -20,6 +24,7 @@ const OBSTACLES: Readonly<Record<string, () => string | false>> = {
   templates: () => missing('helm'),
   chart: needsKubernetes,
   upgrades: needsKubernetes,
+  example: () => missing('openssl') || needsKubernetes(),
   systemd: () => needsRoot('systemctl', 'systemd-nspawn', 'useradd', 'pgrep', '/usr/bin/node'),
   alerts: () => needsRoot('prometheus', 'promtool', 'strace'),
 };

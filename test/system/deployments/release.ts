@@ -6,7 +6,7 @@ import type { Increments } from '../cluster/workloads.js';
 import { api } from './kubernetes/cluster.js';
 import { failures, findPod, type PodWorker, startNodes } from './kubernetes/kubelet.js';
 import { serveServices } from './kubernetes/network.js';
-import { assertMembers, type Exec, type Members, testUnderLoad } from './support.js';
+import { assertMembers, type Exec, type Members, testPlanned, testUnderLoad } from './support.js';
 
 await serveServices();
 await startNodes();
@@ -63,9 +63,18 @@ export class Release {
   /** Runs a command line in the first pod. */
   readonly exec: Exec = (line) => this.pod(0).exec(line);
 
+  get #clients() {
+    return { endpoints: [`raftkv.${this.namespace}.svc:2379`] };
+  }
+
   /** A test that changes the release while clients use its service. */
   change(title: string, change: (increments: Increments) => Promise<void>): void {
-    testUnderLoad(title, { endpoints: [`raftkv.${this.namespace}.svc:2379`] }, change);
+    testUnderLoad(title, this.#clients, change);
+  }
+
+  /** Like `change`, but the clients must not notice it. */
+  plannedChange(title: string, change: () => Promise<void>): void {
+    testPlanned(title, this.#clients, change);
   }
 
   /**

@@ -1,8 +1,14 @@
 import assert from 'node:assert/strict';
+import { randomUUID } from 'node:crypto';
 import { test } from 'node:test';
-import type { ConnectOptions } from '../../../src/client.js';
+import { connect, type ConnectOptions } from '../../../src/client.js';
 import { eventually } from '../../support/programs.js';
-import { Increments } from '../cluster/workloads.js';
+import { Increments, Workload } from '../cluster/workloads.js';
+
+const HOLDERS = 3;
+/** An outage of this length costs the holders their locks. */
+const LOCK_TTL_MS = 5000;
+const PUT_PAUSE_MS = 40;
 
 /** The rows of `raftkv status -w json`. */
 export type Members = readonly {
@@ -63,6 +69,41 @@ export function testUnderLoad(
     t.after(() => increments.close());
     await increments.during(title, () => change(increments));
     await increments.verify();
+  });
+}
+
+/**
+ * A test of a change that clients must not notice: no call may fail. In addition to the increments,
+ * clients with the default timeouts write all the time, and each must keep one lock throughout.
+ */
+export function testPlanned(
+  title: string,
+  clients: ConnectOptions,
+  change: () => Promise<void>,
+): void {
+  test(title, async (t) => {
+    const increments = await Increments.start(clients, () => false);
+    t.after(() => increments.close());
+    const holders: Workload[] = [];
+    while (holders.length < HOLDERS) {
+      const client = await connect(clients);
+      const lock = await client.lock(randomUUID(), { ttlMs: LOCK_TTL_MS });
+      t.after(() => lock.release().finally(() => client.close()));
+      const put = () => client.put('planned', title).then(() => lock.throwIfLost());
+      holders.push(new Workload('puts', put, PUT_PAUSE_MS));
+    }
+    await increments.during(title, change);
+    await Promise.all(holders.map((holder) => holder.stop()));
+    await increments.verify();
+  });
+}
+
+/** A client that opens a connection for each request, and retries nothing. */
+export function plainRequests(method: string, url: string, content: unknown): Workload {
+  const headers = { 'content-type': 'application/json', connection: 'close' };
+  return new Workload(url, async () => {
+    const response = await fetch(url, { method, headers, body: JSON.stringify(content) });
+    assert.equal(response.status, 200, await response.text());
   });
 }
 

@@ -3,10 +3,11 @@
 import assert from 'node:assert/strict';
 import { after, before, describe, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { filesIn } from '../../../src/tls/certificate-folder.js';
 import { documentedCommands, eventually, shell } from '../../support/programs.js';
 import { Sandbox } from '../names/sandbox.js';
 import { Machine } from './machine.js';
-import { assertMembers, assertReplaced } from './support.js';
+import { assertMembers, assertReplaced, testPlanned } from './support.js';
 
 const CONFIG = '/etc/raftkv/raftkv.yaml';
 const AUDIT_LOG = '/var/log/raftkv/audit.log';
@@ -31,6 +32,10 @@ const show = (machine: Machine, property: string) =>
   machine.sh(`systemctl show raftkv --value --property=${property}`);
 const journal = (machine: Machine) =>
   machine.sh('journalctl --sync; journalctl --unit=raftkv --output=cat');
+
+const { ca: caFile, cert: certFile, key: keyFile } = filesIn(`${admin.root}/root/certs/root`);
+const endpoints = servers.map(({ name }) => `https://${name}:2379`);
+const clients = { endpoints, tls: { caFile, certFile, keyFile } };
 
 const settled = () => eventually(() => assertMembers(asRoot, NAMES));
 
@@ -163,7 +168,7 @@ END
     assertReplaced(earlier, await settled());
   });
 
-  test('during a rolling restart, each member serves when systemctl returns', async () => {
+  testPlanned('in a rolling restart, a member serves when systemctl returns', clients, async () => {
     for (const machine of servers) {
       await machine.sh('systemctl restart raftkv');
       await raftkv(`--endpoints=https://${machine.name}:2379 put restarted ${machine.name}`);

@@ -8,7 +8,7 @@ import { eventually, shell, succeeds } from '../../support/programs.js';
 import { folder } from './kubernetes/cluster.js';
 import type { PodWorker } from './kubernetes/kubelet.js';
 import { Release } from './release.js';
-import { assertReplaced } from './support.js';
+import { assertReplaced, plainRequests } from './support.js';
 import { writeUmbrella } from './umbrella.js';
 
 const RELEASE_0_3_0 = '2344e53113bbb0b304ca72cc62d53f3fb2cdc430';
@@ -53,7 +53,7 @@ function testDeploys(namespace: string, deploy: typeof upgrade): Release {
     await release.settled();
   });
 
-  release.change('a configuration that the server rejects stops no pod', async () => {
+  release.plannedChange('a configuration that the server rejects stops no pod', async () => {
     const { pods } = release;
     await deploy(release, '--set options.quota-backend-bytes=4Gigs');
     await assertStopsNone(release, pods, /expected a size[^]*stopping no pod/);
@@ -78,10 +78,30 @@ function testDeploys(namespace: string, deploy: typeof upgrade): Release {
   return release;
 }
 
+describe('a healthy cluster', () => {
+  const release = Release.inSuite('healthy', (release) => release.scale(3));
+
+  for (const round of [1, 2, 3, 4, 5]) {
+    release.plannedChange(`upgrade ${round} of five in a row`, async () => {
+      const { pods } = release;
+      const url = 'http://raftkv.healthy.svc:2379/v3/kv/put';
+      const puts = plainRequests('POST', url, { key: btoa('plain') });
+      try {
+        await upgrade(release, `--set options.snapshot-count=${5000 + round} --wait`);
+        // DNS still has the old address of this pod.
+        await release.exec('raftkv status');
+      } finally {
+        await puts.stop();
+      }
+      assert.deepEqual(stopped(pods), pods);
+    });
+  }
+});
+
 describe('helm upgrade', () => {
   const release = testDeploys('helm', upgrade);
 
-  release.change(
+  release.plannedChange(
     'a member that cannot start ends the upgrade, and a rollback replaces it',
     async () => {
       const others = release.pods.slice(0, 2);
@@ -102,7 +122,7 @@ describe('helm upgrade', () => {
     await release.settled(3, 3, /^helm\/raftkv-\d /);
   });
 
-  release.change('a rollback from five voters to three keeps the majority', async () => {
+  release.plannedChange('a rollback from five voters to three keeps the majority', async () => {
     await release.set('replicas=5,voters=5');
     await release.settled(5, 5);
     const { pods } = release;
@@ -113,7 +133,7 @@ describe('helm upgrade', () => {
     assert.deepEqual(stopped(pods), pods);
   });
 
-  release.change(
+  release.plannedChange(
     'kubectl rollout restart also replaces a pod that kubectl scale has added',
     async () => {
       await release.run('kubectl scale statefulset/raftkv --replicas=4');
@@ -141,7 +161,7 @@ describe('helm template and kubectl apply', () => {
     },
   );
 
-  release.change('a new number of voters reaches the cluster', async () => {
+  release.plannedChange('a new number of voters reaches the cluster', async () => {
     await apply(release, '--set replicas=5,voters=5');
     await release.settled(5, 5);
   });

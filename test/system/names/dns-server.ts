@@ -8,12 +8,13 @@ const NO_SUCH_NAME = 3;
 /** The flags of responses without records. A referral is neither authoritative nor recursive. */
 const FAILURES = { SERVFAIL: 0x8182, REFUSED: 0x8185, referral: 0x8100 };
 
+type Records = readonly (string | number)[];
 type Fault = keyof typeof FAILURES | 'silence' | 'silence for AAAA';
 
 /** A DNS server for tests (RFC 1035). Names have no trailing dot. */
 export class DnsServer {
   /** IP addresses, and for SRV queries ports of `localhost`. */
-  readonly records = new Map<string, readonly (string | number)[]>();
+  readonly records = new Map<string, Records>();
   /** Queries for names whose first label is in this set get no answer. */
   readonly silent = new Set<string>();
   /** The name of each query for an IPv4 address. */
@@ -21,6 +22,9 @@ export class DnsServer {
   /** Applies to all names. */
   fault: Fault | null = null;
   delayMs = 0;
+  /** How long the server repeats an answer, including the answer that a name does not exist. */
+  cacheMs = 0;
+  readonly #cache = new Map<string, Records | undefined>();
 
   private constructor(private readonly socket: Socket) {
     socket.on('message', (query, { port, address }) => {
@@ -51,6 +55,16 @@ export class DnsServer {
     return { NODE_OPTIONS: `--import=${url}` };
   }
 
+  #lookUp(name: string): Records | undefined {
+    if (this.#cache.has(name)) return this.#cache.get(name);
+    const records = this.records.get(name);
+    if (this.cacheMs > 0) {
+      this.#cache.set(name, records);
+      setTimeout(() => this.#cache.delete(name), this.cacheMs).unref();
+    }
+    return records;
+  }
+
   #answer(query: Buffer): Buffer | null {
     const { id, questions = [] } = decode(query);
     const [question] = questions as [Question];
@@ -61,7 +75,7 @@ export class DnsServer {
     const { fault } = this;
     if (fault === 'silence' || (fault === 'silence for AAAA' && type === 'AAAA')) return null;
     const failure = fault === null || fault === 'silence for AAAA' ? null : FAILURES[fault];
-    const known = failure === null ? this.records.get(name) : undefined;
+    const known = failure === null ? this.#lookUp(name) : undefined;
     const answers = (known ?? [])
       .map((value) => recordOf(question.name, value))
       .filter((one) => one.type === type);

@@ -1,17 +1,21 @@
-// Stands in for the kubelets of all nodes, for as much of a pod as the chart uses.
+// Stands in for the kubelets of all nodes, for as much of a pod as the shipped files use.
 import assert from 'node:assert/strict';
+import { randomInt } from 'node:crypto';
 import { appendFileSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { shell } from '../../../support/programs.js';
 import { probe } from '../../cluster/harness.js';
 import type { Host } from '../../names/sandbox.js';
 import { api, folder, sandbox } from './cluster.js';
-import { type Container, startContainer } from './container.js';
+import { type Container, type Signal, startContainer } from './container.js';
 import type { Pod, Probe, Texts } from './objects.js';
 import { prepareVolumes } from './pod-setup.js';
 
 /** The zone of each node. Most are in one, so that pods do not spread by chance. */
 const ZONES = [...'aaaaaabc'];
+/** The range of the time that a new pod takes to start its container. */
+const START_MS = [1000, 3000] as const;
 const RETRY_MS = 1000;
 /** The delay before a failed container restarts. */
 const BACK_OFF_MS = 5000;
@@ -50,11 +54,19 @@ export function findPod(namespace: string, name: string): PodWorker {
   return found ?? assert.fail(`no pod ${name} in ${namespace}`);
 }
 
+/** The pods that exist, including those that are terminating. */
+export function podsIn(namespace: string): PodWorker[] {
+  return [...workers.values()].filter(
+    ({ pod, isGone }) => pod.metadata.namespace === namespace && !isGone,
+  );
+}
+
 /** Runs the container of one pod, and restarts it until the pod is deleted. */
 export class PodWorker {
   /** With its namespace. */
   readonly name: string;
   isTerminating = false;
+  isGone = false;
   readonly #logFile: string;
   #host?: Host;
   #container: Container | null = null;
@@ -79,6 +91,10 @@ export class PodWorker {
     return this.#container?.exec(line) ?? assert.fail(`${this.name} does not run`);
   }
 
+  signal(name: Signal): void {
+    this.#container?.signal(name);
+  }
+
   /** `kill -9`. The pod stays down until it is replaced. */
   kill(): Promise<unknown> {
     assert.ok(this.#container, `${this.name} does not run`);
@@ -87,9 +103,13 @@ export class PodWorker {
     return this.#container.exited;
   }
 
-  /** The container ends, but the kubelet does not report it until `meanwhile` has ended. */
+  /** Until `meanwhile` has ended, the pod answers no packet, and the kubelet reports nothing. */
   async failNode(meanwhile: () => Promise<void>): Promise<void> {
-    const outage = this.kill().then(meanwhile);
+    const setLink = (state: string) => shell(`ip link set ${this.#host?.link} ${state}`);
+    await setLink('nomaster');
+    const outage = this.kill()
+      .then(meanwhile)
+      .finally(() => setLink('master hosts'));
     this.#nodeRuns = Promise.allSettled([outage]).then(() => void (this.#isKilled = false));
     await outage;
   }
@@ -97,8 +117,14 @@ export class PodWorker {
   terminate(graceSeconds: number): void {
     if (this.isTerminating) return;
     this.isTerminating = true;
-    this.#container?.signal('TERM');
-    setTimeout(() => this.#container?.signal('KILL'), graceSeconds * 1000);
+    if (this.#container) this.#stopContainer();
+    setTimeout(() => this.signal('KILL'), graceSeconds * 1000);
+  }
+
+  /** The hook `preStop` counts toward the grace period. */
+  #stopContainer(): void {
+    const seconds = this.pod.spec.containers[0].lifecycle?.preStop.sleep.seconds ?? 0;
+    setTimeout(() => this.signal('TERM'), seconds * 1000);
   }
 
   /** Requests a path at a named port. */
@@ -115,6 +141,7 @@ export class PodWorker {
   async #run(): Promise<void> {
     const host = await sandbox.addDualStackHost();
     this.#host = host;
+    await sleep(randomInt(...START_MS));
     let volumes: Texts | null = null;
     while (!this.isTerminating) {
       volumes ??= await prepareVolumes(this.pod);
@@ -125,12 +152,13 @@ export class PodWorker {
     }
     await host.remove();
     await this.#send('DELETE', '?gracePeriodSeconds=0');
+    this.isGone = true;
   }
 
   async #runContainer(host: Host, volumes: Texts): Promise<void> {
     const container = await startContainer(this.pod, host, volumes, this.#logFile);
     this.#container = container;
-    if (this.isTerminating) container.signal('TERM');
+    if (this.isTerminating) this.#stopContainer();
     const probing = this.#reportReadiness(container);
     const code = await container.exited;
     this.#container = null;

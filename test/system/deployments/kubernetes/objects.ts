@@ -35,7 +35,8 @@ export interface Variable {
 
 interface Container {
   readonly image: string;
-  readonly command: string[];
+  readonly command?: string[];
+  readonly lifecycle?: { readonly preStop: { readonly sleep: { readonly seconds: number } } };
   readonly env: Variable[];
   readonly ports: { readonly name: string; readonly containerPort: number }[];
   readonly livenessProbe: Probe;
@@ -67,6 +68,7 @@ export interface Pod extends ApiObject {
     readonly serviceAccountName: string;
     readonly terminationGracePeriodSeconds: number;
     readonly shareProcessNamespace?: boolean;
+    readonly hostAliases?: { readonly ip: string; readonly hostnames: string[] }[];
     readonly containers: [Container];
     readonly volumes: Volume[];
     readonly securityContext: {

@@ -1,6 +1,6 @@
 // The volumes and variables of a pod, as the kubelet prepares them.
 import assert from 'node:assert/strict';
-import { writeFileSync } from 'node:fs';
+import { mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { API_ADDRESS } from '../../../interop/kubernetes/api-server.js';
 import { shell } from '../../../support/programs.js';
@@ -50,6 +50,18 @@ async function filesOf(
   const authority = (await get(pod, 'configmaps/kube-root-ca.crt'))?.data;
   const account = `${pod.spec.serviceAccountName} --namespace=${pod.metadata.namespace}`;
   return authority && { ...authority, token: await api.run(`kubectl create token ${account}`) };
+}
+
+/** Writes the pod's files `hosts` and `resolv.conf`, and returns their folder. */
+export function prepareNames({ metadata, spec }: Pod, address: string): string {
+  const path = mkdtempSync(join(folder, 'names-'));
+  const aliases = (spec.hostAliases ?? []).map(({ ip, hostnames }) => [ip, ...hostnames].join(' '));
+  const hosts = ['127.0.0.1 localhost', `${address} ${metadata.name}`, ...aliases];
+  writeFileSync(join(path, 'hosts'), `${hosts.join('\n')}\n`);
+  const search = `search ${metadata.namespace}.svc.cluster.local svc.cluster.local`;
+  const settings = readFileSync('/etc/resolv.conf', 'utf8').replace('search', search);
+  writeFileSync(join(path, 'resolv.conf'), settings);
+  return path;
 }
 
 export async function environmentOf(pod: Pod): Promise<Texts> {
