@@ -217,7 +217,8 @@ topologySpreadConstraints:
     maxSkew: 1
     whenUnsatisfiable: ScheduleAnyway
 
-# Empty: options.shutdown-grace plus 20 s. The chart rejects a shorter period.
+# Empty: options.shutdown-delay (5s in this chart) plus options.shutdown-grace plus 20 s. The chart
+# rejects a shorter period.
 terminationGracePeriodSeconds: null
 
 # These go into the pods of the members as they are.

@@ -42,7 +42,7 @@
 {{- $least := include "raftkv.stopSeconds" . | int }}
 {{- $period := .Values.terminationGracePeriodSeconds | default $least | int }}
 {{- if lt $period $least }}
-  {{- $advice := printf "a member needs %d; lower options.shutdown-grace" $least }}
+  {{- $advice := printf "a member needs %d; lower options.shutdown-grace or shutdown-delay" $least }}
   {{- fail (printf "terminationGracePeriodSeconds is %d, but %s" $period $advice) }}
 {{- end }}
 {{- end }}

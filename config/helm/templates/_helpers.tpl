@@ -70,13 +70,15 @@ metadata:
 {{ $account.name | default (ternary (include "raftkv.fullname" .) "default" $account.create) }}
 {{- end }}
 
-{{/* How many seconds a member may need to stop: --shutdown-grace plus a margin. */}}
+{{/* How many seconds a member may need to stop: --shutdown-delay, --shutdown-grace and a margin. */}}
 {{- define "raftkv.stopSeconds" -}}
 {{- $marginSeconds := 20 }}
-{{- $grace := get .Values.options "shutdown-grace" | toString | default "10s" }}
+{{- $options := mergeOverwrite (include "raftkv.options" . | fromYaml) .Values.options }}
+{{- $delay := get $options "shutdown-delay" }}
+{{- $grace := get $options "shutdown-grace" | toString | default "10s" }}
 {{- $units := dict "ms" 0.001 "s" 1 "m" 60 "h" 3600 }}
 {{- $seconds := 0 }}
-{{- range regexFindAll "[0-9.]+(ms|s|m|h)" $grace -1 }}
+{{- range regexFindAll "[0-9.]+(ms|s|m|h)" (cat $delay $grace) -1 }}
   {{- $seconds = addf $seconds (mulf (regexFind "[0-9.]+" .) (get $units (regexFind "[a-z]+" .))) }}
 {{- end -}}
 {{ add (ceil $seconds) $marginSeconds }}

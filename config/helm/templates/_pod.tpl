@@ -23,6 +23,8 @@ join: {{ $peers }}:2380
 voters: {{ .Values.voters }}
 allow-bootstrap: {{ .Values.allowBootstrap }}
 leave-on-stop: {{ not .Values.storage.enabled }}
+# The service still sends new connections to a terminating pod for a moment.
+shutdown-delay: 5s
 peer-secret-file: /run/raftkv/peer/secret
 # A subdirectory, because the root of a volume may contain lost+found.
 data-dir: /var/lib/raftkv/data

@@ -52,7 +52,7 @@ test('values that are misspelled or would stop the cluster are rejected', async 
     'replicas=1 --is-upgrade': /keep their votes/,
     'disruptionBudget.maxUnavailable=2': /at most 1/,
     'updater.enabled=false': /set peerSecret.existingSecret/,
-    'terminationGracePeriodSeconds=20': /a member needs 30/,
+    'terminationGracePeriodSeconds=20': /a member needs 35/,
   })) {
     await assert.rejects(render(`--set ${flags}`), reason);
   }
@@ -130,12 +130,14 @@ test('extraEnv has templates and replaces variables, and a bucket needs no keys'
   );
 });
 
-test('the grace period of a pod follows shutdown-grace', async () => {
+test('the grace period of a pod follows shutdown-delay and shutdown-grace', async () => {
   for (const [values, seconds] of Object.entries({
-    'voters=3': 30,
-    'options.shutdown-grace=0': 20,
-    'options.shutdown-grace=500ms': 21,
-    'options.shutdown-grace=1.5m10s': 120,
+    'voters=3': 35,
+    'options.shutdown-delay=0': 30,
+    'options.shutdown-delay=1m': 90,
+    'options.shutdown-grace=0': 25,
+    'options.shutdown-grace=500ms': 26,
+    'options.shutdown-grace=1.5m10s': 125,
     'terminationGracePeriodSeconds=300': 300,
   })) {
     const { member } = await parts(`--set ${values}`);
