@@ -18,6 +18,12 @@ import { assumeHealthy, movedVotes, wantedVoters } from './wanted-voters.js';
 const HAND_OVER_TIMEOUTS = 5;
 /** How often a stopping member checks whether it has given up its vote, in ms. */
 const HAND_OVER_POLL_MS = 20;
+const INCOMPLETE_REMEDY =
+  'Give the replicas enough CPU time. If the others have lost their majority, start this replica ' +
+  'again with its files, or run `raftkv repair`';
+const ONLY_COPY_REMEDY =
+  'The data is lost unless this replica starts again with its files. Keep it running until a ' +
+  'replacement has joined, or use persistent volumes or backups';
 
 /**
  * The part of self-management that runs on every member. The member announces in the member list
@@ -79,11 +85,18 @@ export class SelfManagement {
   }
 
   async #handOver(staysMember: boolean): Promise<void> {
-    const { selfManagement, kv } = this.context;
+    const { selfManagement, kv, consensus, logger } = this.context;
     this.#isStopping = true;
     this.#staysMember = staysMember;
     if (selfManagement && this.#own) await this.#waitForAutopilot(selfManagement);
     const isStaying = (voter: bigint) => !kv().member(voter)?.management?.isStopping;
+    const isAmongLastVoters = consensus.isVoter && !consensus.otherVoters.some(isStaying);
+    if (isAmongLastVoters && selfManagement?.leavesOnStop && !staysMember) {
+      logger.warn(
+        { remedy: ONLY_COPY_REMEDY },
+        'this stop leaves the only copy of the data in a temporary directory',
+      );
+    }
     await transferToBest(this.context, this.node, isStaying);
   }
 
@@ -155,7 +168,7 @@ export class SelfManagement {
       const isLate = now >= Math.min(deadline, unchangedSince + timeoutMs);
       if (isLate || (!hasLeader && (await this.#isMajorityDown()))) {
         const reason = hasLeader ? 'no member took over in time' : 'there is no leader';
-        logger.warn({ reason }, 'stopping without a complete hand-over');
+        logger.warn({ reason, remedy: INCOMPLETE_REMEDY }, 'stopping without a complete hand-over');
         return;
       }
       void this.#announce();

@@ -66,3 +66,14 @@ test('when twelve of fifteen replicas stop at once, the voters change first, and
   assert.equal(areJoint.filter(Boolean).length, 1);
   assert.ok(areJoint.indexOf(true) < 4, `${areJoint.indexOf(true)} changes came first`);
 });
+
+test('when all replicas stop, the last ones warn if their directories are temporary', async () => {
+  const line = 'log: this stop leaves the only copy of the data in a temporary directory';
+  for (const options of [TEMPORARY, PERSISTENT]) {
+    for (const spreadMs of [0, 20, 200, 5_000]) {
+      const deployment = await Deployment.start(options);
+      await deployment.stop(deployment.running, spreadMs);
+      assert.equal(deployment.counts.has(line), options.leavesOnStop, `within ${spreadMs} ms`);
+    }
+  }
+});
