@@ -6,7 +6,7 @@ import { votersAmong } from '../../lib/voters.js';
 import { type MemberApi, promised } from '../../member/api.js';
 import { MemberError } from '../../member/errors.js';
 import { canFormMajority } from '../../member/status/checks.js';
-import { findingText } from '../../member/status/findings.js';
+import { findingText, remedyFor } from '../../member/status/findings.js';
 import { ALARM_NAMES } from '../../member/status/own-findings.js';
 import { judge } from '../../member/status/verdict.js';
 import { RangeRequest } from '../../rpc/generated/etcdserverpb.js';
@@ -151,7 +151,7 @@ async function canStop(member: MemberApi): Promise<PageContent> {
     sets.every(({ length }) => length <= 2) && members.every(({ voteChange }) => voteChange === '');
   if (isTooSmall || canFormMajority(sets, others)) return { status: 200, text: 'ok\n' };
   const reason = 'too few other voters are healthy, connected to each other, and not stopping';
-  return { status: 503, text: `${summary.message}; ${reason}\n` };
+  return { status: 503, text: `${summary.message}; ${reason}; ${remedyFor('VOTERS_NEEDED')}\n` };
 }
 
 /**
