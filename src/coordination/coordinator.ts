@@ -311,7 +311,7 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
     work: (lock: Lock) => R | Promise<R>,
     options?: LockOptions,
   ): Promise<R> {
-    return withLock(this.#context, name, work, options);
+    return withLock(this.#context, 'withLock', exclusiveLock(name), work, options);
   }
 
   /**

@@ -281,12 +281,14 @@ export async function tryLock(
 
 export async function withLock<R>(
   context: Context,
-  name: string,
+  method: string,
+  wanted: Wanted,
   work: (lock: Lock) => R | Promise<R>,
   options?: LockOptions,
 ): Promise<R> {
-  checkCall('withLock', { work });
-  const held = await lock(context, 'withLock', { ...exclusiveLock(name), work: 'finite' }, options);
+  checkCall(method, { work });
+  const { name } = wanted;
+  const held = await lock(context, method, { ...wanted, work: 'finite' }, options);
   try {
     const result = await supervise(
       context,
@@ -320,6 +322,12 @@ export class Semaphore {
     const { context, name, permits } = this;
     return lock(context, 'acquire', { ...exclusiveLock(name), permits }, options);
   }
+
+  /** Runs `work` with one of the permits, like {@link Coordinator.withLock}. */
+  withPermit<R>(work: (lock: Lock) => R | Promise<R>, options?: LockOptions): Promise<R> {
+    const { context, name, permits } = this;
+    return withLock(context, 'withPermit', { ...exclusiveLock(name), permits }, work, options);
+  }
 }
 
 /**
@@ -340,26 +348,35 @@ export class ReadWriteLock {
    * other respects, this works like {@link Coordinator.lock}.
    */
   read(options?: LockOptions): Promise<Lock> {
-    const writers = { prefix: `${this.name}/write/`, matches: isReaderOrWriter };
-    return this.#acquire('read', writers, options);
+    return lock(this.context, 'read', this.#wanted('read'), options);
   }
 
   /** Acquires the lock exclusively, for writing. This works like {@link Coordinator.lock}. */
   write(options?: LockOptions): Promise<Lock> {
-    return this.#acquire('write', readWriteKeys(this.name), options);
+    return lock(this.context, 'write', this.#wanted('write'), options);
   }
 
-  #acquire(mode: string, blockers: OwnKeys, options?: LockOptions): Promise<Lock> {
-    const { context, name } = this;
-    const queue = `${name}/${mode}`;
-    const wanted = {
+  /** Runs `work` with the lock in shared mode, like {@link Coordinator.withLock}. */
+  withRead<R>(work: (lock: Lock) => R | Promise<R>, options?: LockOptions): Promise<R> {
+    return withLock(this.context, 'withRead', this.#wanted('read'), work, options);
+  }
+
+  /** Runs `work` with the lock in exclusive mode, like {@link Coordinator.withLock}. */
+  withWrite<R>(work: (lock: Lock) => R | Promise<R>, options?: LockOptions): Promise<R> {
+    return withLock(this.context, 'withWrite', this.#wanted('write'), work, options);
+  }
+
+  #wanted(mode: 'read' | 'write'): Wanted {
+    const { name } = this;
+    const isShared = mode === 'read';
+    const writers = { prefix: `${name}/write/`, matches: isReaderOrWriter };
+    return {
       ...exclusiveLock(name),
-      queue,
+      queue: `${name}/${mode}`,
       value: READ_WRITE_LOCK_VALUE,
-      blockers,
-      isShared: mode === 'read',
+      blockers: isShared ? writers : readWriteKeys(name),
+      isShared,
     };
-    return lock(context, mode, wanted, options);
   }
 }
 

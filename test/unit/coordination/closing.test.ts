@@ -14,6 +14,9 @@ const aborted = (signal: AbortSignal) => new Promise<void>((resolve) => onAbort(
 
 const ways: Record<string, (coordinator: Coordinator, work: Work) => Promise<unknown>> = {
   withLock: (coordinator, work) => coordinator.withLock('job', work),
+  withPermit: (coordinator, work) => coordinator.semaphore('job', 1).withPermit(work),
+  withRead: (coordinator, work) => coordinator.readWriteLock('job').withRead(work),
+  withWrite: (coordinator, work) => coordinator.readWriteLock('job').withWrite(work),
   lead: async (coordinator, work) => coordinator.lead('job', work),
   'a lock inside other work': async (coordinator, work) =>
     coordinator.lead('other', async () => {
@@ -35,9 +38,12 @@ for (const [name, exclusively] of Object.entries(ways)) {
       }),
     );
     await settle();
-    const next = watched(join().coordinator.lock('job'));
+    const other = join().coordinator;
+    const next = watched(
+      /Read|Write/.test(name) ? other.readWriteLock('job').write() : other.lock('job'),
+    );
     const closing = watched(coordinator.close());
-    await clock.run(name === 'withLock' ? 24_999 : 19_999);
+    await clock.run(name.startsWith('with') ? 24_999 : 19_999);
     assert.deepEqual([next.isPending, closing.isPending], [true, true]);
     await clock.run(2);
     assert.deepEqual([next.isPending, closing.isPending, working.isPending], [false, false, false]);

@@ -184,12 +184,17 @@ function latest<T>(
 }
 
 function watchRow(from: api.WatchOptions['from']): BackgroundRow {
-  return background((stage) => {
+  return background(async (stage) => {
+    let hasBegun = from !== 'now';
     const event = latest(
       stage,
       (signal) => stage.coordinator.watch('key', { from, signal }),
-      ({ type }) => type === 'put',
+      ({ type }) => {
+        hasBegun = true;
+        return type === 'put';
+      },
     );
+    await stage.until('the watch has begun', () => hasBegun);
     return seesChanges(stage, () => (event() as api.PutEvent<string> | undefined)?.value);
   });
 }
@@ -321,7 +326,7 @@ const coordinator: Rows<api.Coordinator> = {
       coordinator.txn({ then: [{ get: 'old/1' }] }, options),
     ),
   },
-  watch: { snapshot: watchRow('snapshot'), revision: watchRow(1) },
+  watch: { snapshot: watchRow('snapshot'), revision: watchRow(1), now: watchRow('now') },
   mirror: {
     call: read(async ({ coordinator }, options) =>
       (await coordinator.mirror('old/', options)).close(),
@@ -412,11 +417,20 @@ const counter: Rows<api.Counter> = {
 
 const semaphore: Rows<api.Semaphore> = {
   acquire: lockRows((one, options) => one.semaphore('name', 5).acquire(options)),
+  withPermit: work(({ coordinator }, options, run) =>
+    coordinator.semaphore('name', 5).withPermit(run, options),
+  ),
 };
 
 const readWriteLock: Rows<api.ReadWriteLock> = {
   read: lockRows((one, options) => one.readWriteLock('name').read(options)),
   write: lockRows((one, options) => one.readWriteLock('name').write(options)),
+  withRead: work(({ coordinator }, options, run) =>
+    coordinator.readWriteLock('name').withRead(run, options),
+  ),
+  withWrite: work(({ coordinator }, options, run) =>
+    coordinator.readWriteLock('name').withWrite(run, options),
+  ),
 };
 
 const lock: Rows<api.Lock> = {
