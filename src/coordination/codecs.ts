@@ -1,5 +1,6 @@
 import { isUint8Array } from 'node:util/types';
 import { toBuffer } from '../client/ranges.js';
+import { catchRejection } from '../lib/errors.js';
 import { isObject, rule } from '../lib/options.js';
 
 /**
@@ -159,10 +160,8 @@ function isSchema(value: unknown): value is StandardSchema<unknown, unknown> {
 }
 
 function validate<T>(schema: StandardSchema<unknown, T>, value: unknown): T {
-  const result = schema['~standard'].validate(value);
+  const result = catchRejection(schema['~standard'].validate(value));
   if ('then' in result) {
-    // Nobody awaits this promise, so keep its failure from becoming an unhandled rejection.
-    result.catch(() => undefined);
     throw new TypeError(
       'the schema is asynchronous or has thrown an error; ' +
         'use a synchronous schema that does not throw',

@@ -1,5 +1,5 @@
 import { ClientError } from '../client/errors.js';
-import { RaftkvError } from '../lib/errors.js';
+import { fieldOf, RaftkvError } from '../lib/errors.js';
 import type { Cancellable, Holder } from './types.js';
 
 /**
@@ -70,8 +70,10 @@ export class UnrecoverableError extends Error {
 
 /** The name also identifies the class of another copy of this package. */
 export function isUnrecoverable(thrown: unknown): boolean {
-  const { name } = Object(thrown) as Partial<Error>;
-  return thrown instanceof UnrecoverableError || name === 'UnrecoverableError';
+  const name = fieldOf(thrown, 'name');
+  return (
+    name === 'UnrecoverableError' || (name !== undefined && thrown instanceof UnrecoverableError)
+  );
 }
 
 export function closed(what: string): CoordinationError {

@@ -1,4 +1,5 @@
 import type { Clock } from '../lib/clock.js';
+import { fieldOf, messageOf } from '../lib/errors.js';
 import {
   type ConsoleLogger,
   emitProcessWarning,
@@ -18,18 +19,15 @@ export function coordinatorLogger(clock: Clock, given?: Logger | ConsoleLogger):
   const limited = new LimitedLog({ ...silentLogger, warn: emit }, () => clock.now());
   const warn = (fields: object, message: string) => limited.warn(message, fields, message);
   const fallback: Logger = { ...silentLogger, warn, error: emit };
-  const logger = given ? toLogger(given) : fallback;
-  const guarded = (level: 'warn' | 'error') => (fields: object, message: string) => {
-    try {
-      logger[level](fields, message);
-    } catch {
-      fallback[level](fields, message);
-    }
-  };
-  return { ...silentLogger, warn: guarded('warn'), error: guarded('error') };
+  return given ? toLogger(given, fallback) : fallback;
 }
 
 function emit({ err, ...fields }: { readonly err?: Error }, message: string): void {
-  const stack = err === undefined ? '' : `\n${err.stack ?? err.message}`;
-  emitProcessWarning(`${message} ${JSON.stringify(fields)}${stack}`, 'RAFTKV_COORDINATOR');
+  const lines = [`${message} ${JSON.stringify(fields)}`];
+  if (err !== undefined) {
+    // A stack lacks a message that was assigned later.
+    const stack = messageOf(fieldOf(err, 'stack') ?? '');
+    lines.push(stack.includes(messageOf(err)) ? stack : `${messageOf(err)}\n${stack}`);
+  }
+  emitProcessWarning(lines.join('\n'), 'RAFTKV_COORDINATOR');
 }

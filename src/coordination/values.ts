@@ -1,7 +1,7 @@
 import { compare } from '../client/messages.js';
 import { prefixRange, toBuffer } from '../client/ranges.js';
 import type { Bytes, KeyValue, Txn } from '../client/types.js';
-import { asError } from '../lib/errors.js';
+import { catchRejection, messageOf } from '../lib/errors.js';
 import { formatPaddedId } from '../lib/ids.js';
 import { isBytes } from '../lib/options.js';
 import type { Codec } from './codecs.js';
@@ -16,7 +16,7 @@ export type Encoder<Input> = Pick<Codec<Input>, 'encode'>;
 /** @throws CoordinationError COORDINATION_BAD_VALUE, with the key in its message */
 export function encodeValue<T>(key: Key, value: T, codec: Encoder<T>): Bytes {
   try {
-    const stored = codec.encode(value);
+    const stored = catchRejection(codec.encode(value));
     if (isBytes(stored)) return stored;
     throw new TypeError('the codec returned neither a string nor a Uint8Array');
   } catch (cause) {
@@ -27,7 +27,7 @@ export function encodeValue<T>(key: Key, value: T, codec: Encoder<T>): Bytes {
 /** @throws CoordinationError COORDINATION_BAD_VALUE, with the key in its message */
 export function decodeValue<T>({ key, value, modRevision }: KeyValue, codec: Decoder<T>): T {
   try {
-    return codec.decode(value);
+    return catchRejection(codec.decode(value));
   } catch (cause) {
     const what = `the value of ${key.toString()} at revision ${modRevision} cannot be decoded`;
     throw badValue(what, cause);
@@ -46,7 +46,7 @@ export function decodeAfterWrite<T>(write: string, decode: () => T): T {
 }
 
 function badValue(what: string, cause: unknown): CoordinationError {
-  const [why = ''] = asError(cause).message.split('\n');
+  const [why = ''] = messageOf(cause).split('\n');
   return new CoordinationError('COORDINATION_BAD_VALUE', `${what}: ${why}`, { cause });
 }
 

@@ -403,7 +403,7 @@ export async function startNode(options: NodeOptions): Promise<EmbeddedNode> {
   }
   const { logger: output = warningLogger(), signal, ...others } = options;
   checkOptions('startNode', { logger: output, signal }, { logger: LOGGER, signal: is.signal });
-  const logger = toLogger(output);
+  const logger = toLogger(output, warningLogger());
   const given = toSharedOptions(others);
   const { config } = nodeConfig(given);
   checkFrameworks(given.dataDir, logger);

@@ -58,7 +58,7 @@ export function packError(thrown: unknown, causes = MAX_CAUSES): PackedError {
   return {
     name,
     message,
-    stack,
+    stack: typeof stack === 'string' ? stack : undefined,
     isRaftkvError: error instanceof RaftkvError,
     properties: Object.fromEntries(simple),
     cause: cause === undefined || causes === 0 ? undefined : packError(cause, causes - 1),

@@ -1,3 +1,5 @@
+import { inspect } from 'node:util';
+
 /**
  * The base class of all raftkv errors. Programs should check `code`, which is stable. `message` is
  * meant for people to read, and may change.
@@ -24,9 +26,42 @@ export abstract class RaftkvError extends Error {
   }
 }
 
-/** Converts a thrown value to an Error. */
+/** Reads a property of a value that the application has thrown, whose getters can throw too. */
+export function fieldOf(thrown: unknown, name: keyof Error | 'code'): unknown {
+  try {
+    return Reflect.get(Object(thrown), name);
+  } catch {
+    return undefined;
+  }
+}
+
+/** Describes any thrown value, even an error without a message. Never throws. */
+export function messageOf(thrown: unknown): string {
+  const part =
+    fieldOf(thrown, 'message') || fieldOf(thrown, 'code') || fieldOf(thrown, 'name') || thrown;
+  try {
+    return typeof part === 'string' ? part : inspect(part, { depth: 0, breakLength: Infinity });
+  } catch {
+    return 'a value that cannot be read';
+  }
+}
+
+/** Returns an Error whose name and message are strings, wrapping `thrown` if necessary. */
 export function asError(thrown: unknown): Error {
-  return thrown instanceof Error ? thrown : new Error(String(thrown));
+  const isText = (name: keyof Error) => typeof fieldOf(thrown, name) === 'string';
+  if (isText('name') && isText('message') && thrown instanceof Error) return thrown;
+  const error = new Error(messageOf(thrown), typeof thrown === 'object' ? { cause: thrown } : {});
+  const code = fieldOf(thrown, 'code');
+  return code === undefined ? error : Object.assign(error, { code });
+}
+
+/**
+ * Returns the result of a callback that must be synchronous. If it is a promise after all, its
+ * rejection does not end the process.
+ */
+export function catchRejection<T>(result: T, onRejected?: () => void): T {
+  if (result instanceof Promise) result.catch(() => onRejected?.());
+  return result;
 }
 
 /**

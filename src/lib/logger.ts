@@ -1,4 +1,5 @@
 import { performance } from 'node:perf_hooks';
+import { catchRejection } from './errors.js';
 import { rule } from './options.js';
 
 /**
@@ -51,10 +52,27 @@ export const LOGGER = rule('an object with the methods warn and error, such as c
 /**
  * Converts the value of a `logger` option to a Logger. A value that has all methods of Logger is
  * treated as a pino logger, and any other value as a ConsoleLogger.
+ * @param fallback receives the lines at which `given` throws or rejects
  */
-export function toLogger(given: Logger | ConsoleLogger): Logger {
+export function toLogger(given: Logger | ConsoleLogger, fallback: Logger): Logger {
   const isLikePino = hasMethods(given, Object.keys(silentLogger));
-  return isLikePino ? (given as Logger) : wrapConsole(given as ConsoleLogger, {});
+  const logger = isLikePino ? (given as Logger) : wrapConsole(given as ConsoleLogger, {});
+  const at = (level: Exclude<keyof Logger, 'child'>) => (fields: object, message: string) => {
+    const onFailure = () => fallback[level](fields, message);
+    try {
+      catchRejection(logger[level](fields, message), onFailure);
+    } catch {
+      onFailure();
+    }
+  };
+  return {
+    debug: at('debug'),
+    info: at('info'),
+    warn: at('warn'),
+    error: at('error'),
+    fatal: at('fatal'),
+    child: (bindings) => toLogger(logger.child(bindings), fallback),
+  };
 }
 
 function wrapConsole(output: ConsoleLogger, bindings: object): Logger {

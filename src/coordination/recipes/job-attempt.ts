@@ -1,7 +1,7 @@
 import { ignoreReason } from '../../client/errors.js';
 import { opDelete, opTxn } from '../../client/messages.js';
 import { every } from '../../lib/clock.js';
-import { asError } from '../../lib/errors.js';
+import { asError, messageOf } from '../../lib/errors.js';
 import { shortText } from '../../lib/logger.js';
 import { onAbort } from '../../lib/on-abort.js';
 import { toDate } from '../../lib/this-process.js';
@@ -155,7 +155,7 @@ export class Attempt {
       deletions.push(opDelete(recordKey), opDelete(tickKey(keys.failed, tick)));
       puts = [putSuccess(keys, outcome, this.fields)];
     } else {
-      const text = shortText(error.message);
+      const text = shortText(messageOf(error));
       const record = {
         attempts: attempt,
         isHandedOver: this.#isHandedOver,

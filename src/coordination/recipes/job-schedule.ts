@@ -1,5 +1,5 @@
 import { isDate } from 'node:util/types';
-import { asError } from '../../lib/errors.js';
+import { asError, catchRejection, messageOf } from '../../lib/errors.js';
 import { is, isObject, rule } from '../../lib/options.js';
 import { toDate } from '../../lib/this-process.js';
 import { checkArgument, checkOptions } from '../arguments.js';
@@ -137,9 +137,9 @@ export class Ticks {
   #compute(time: number): number {
     let tick: unknown;
     try {
-      tick = this.#nextTick(toDate(time));
+      tick = catchRejection(this.#nextTick(toDate(time)));
     } catch (cause) {
-      const message = `the schedule threw an error: ${asError(cause).message}`;
+      const message = `the schedule threw an error: ${messageOf(cause)}`;
       throw new CoordinationError('COORDINATION_BAD_ARGUMENT', message, { cause });
     }
     if (tick === null) return Infinity;

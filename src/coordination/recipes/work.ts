@@ -1,5 +1,5 @@
 import { workChannel, type WorkMessage } from '../../lib/diagnostics.js';
-import { asError } from '../../lib/errors.js';
+import { asError, fieldOf } from '../../lib/errors.js';
 import { onAbort } from '../../lib/on-abort.js';
 import type { CloseOptions } from '../closing.js';
 import { type Context, runUntil, setTimer, type Task, untilClosed } from '../context.js';
@@ -93,10 +93,10 @@ export function createClaim<Fields>(lease: Lease, signals: WorkSignals, fields: 
 export function isAbort(thrown: unknown, { aborted, reason }: AbortSignal): boolean {
   if (!aborted || isUnrecoverable(thrown)) return false;
   if (thrown === reason) return true;
-  if (thrown instanceof CoordinationError) return thrown.code === 'COORDINATION_CLOSED';
+  const error = asError(thrown);
+  if (error instanceof CoordinationError) return error.code === 'COORDINATION_CLOSED';
   // Libraries wrap the reason in errors of their own.
-  const { name, cause } = Object(thrown) as Partial<Error>;
-  return name === 'AbortError' || cause === reason;
+  return fieldOf(thrown, 'name') === 'AbortError' || fieldOf(thrown, 'cause') === reason;
 }
 
 /**
