@@ -107,7 +107,7 @@ const retry = defineCommand({
       // Do not write in this case, because the tick could succeed first and would then run again.
       if (hasTick([...job.pending, ...job.running], tick)) return writeTick(globals, tick, false);
       assertRetryable(job, tick, flags.force);
-      await addTick(globals, client, name, tick);
+      await addTick(globals, client, name, tick, hasTick(job.failed, tick));
     });
   },
 });
@@ -135,11 +135,17 @@ function assertRetryable(job: JobStatus, tick: Date, isForced: boolean): void {
   );
 }
 
-async function addTick(globals: Globals, client: ClusterClient, name: string, tick: Date) {
+async function addTick(
+  globals: Globals,
+  client: ClusterClient,
+  name: string,
+  tick: Date,
+  isFailed?: boolean,
+) {
   const { jobKeys, readState, requestTick } = await loadState();
   const state = await readState({ context: { client }, request: {} }, jobKeys(name));
   if (state.cursor === undefined) throw noSuchJob(name);
-  const { succeeded } = await client.txn(requestTick(name, state, tick.getTime()));
+  const { succeeded } = await client.txn(requestTick(name, state, tick.getTime(), isFailed));
   await writeTick(globals, tick, succeeded);
 }
 

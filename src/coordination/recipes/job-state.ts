@@ -6,7 +6,7 @@ import { formatPaddedId } from '../../lib/ids.js';
 import { is, type Rule } from '../../lib/options.js';
 import { toDate } from '../../lib/this-process.js';
 import { CoordinationError } from '../errors.js';
-import { decodeValue, ifCreatedAt, isCreatedAt } from '../values.js';
+import { decodeValue, isCreatedAt } from '../values.js';
 import { RESERVED, RUN_KEYS } from './own-keys.js';
 
 /*
@@ -207,16 +207,21 @@ export function putRecord(prefix: string, tick: number, record: TickRecord) {
 
 /**
  * Returns a transaction that makes a tick pending, and whose comparison fails if it already is.
+ * @param isFailed whether the caller has seen the tick as failed. It must then still be failed,
+ *   because a concurrent retry may already have run it
  * @throws CoordinationError COORDINATION_CONFLICT
  */
-export function requestTick(name: string, { ticks }: JobState, tick: number) {
+export function requestTick(name: string, { ticks }: JobState, tick: number, isFailed = false) {
   if (ticks.size >= MAX_PENDING_TICKS) {
     const message = `job ${name} has ${ticks.size} pending ticks: wait until some have run`;
     throw new CoordinationError('COORDINATION_CONFLICT', message, { retryable: true });
   }
   const keys = jobKeys(name);
   const record = putRecord(keys.ticks, tick, { attempts: 0, writer: '' });
-  return ifCreatedAt(tickKey(keys.ticks, tick), 0, record, opDelete(tickKey(keys.failed, tick)));
+  const failedKey = tickKey(keys.failed, tick);
+  const conditions = [isCreatedAt(tickKey(keys.ticks, tick), 0)];
+  if (isFailed) conditions.push(exists(failedKey));
+  return { compare: conditions, success: [record, opDelete(failedKey)] };
 }
 
 /**

@@ -103,18 +103,21 @@ export class Job implements AsyncDisposable {
     const { keys, name, policy } = this.#runner;
     const time = tick.getTime();
     await run(this.#context, call, async (operation) => {
+      // In this order, the reads find a tick that a concurrent retry moves from failed to pending.
+      const isFailed = (await readFailed(operation, keys)).has(time);
       const state = await readState(operation, keys);
-      const isKnown = state.ticks.has(time) || (await readFailed(operation, keys)).has(time);
-      if (!isKnown && time > (state.cursor?.time ?? -Infinity)) {
+      // A write could arrive after the tick has succeeded, which would run it again.
+      if (state.ticks.has(time)) return;
+      if (!isFailed && time > (state.cursor?.time ?? -Infinity)) {
         throw badArgument(`job ${name} has not reached tick ${formatTime(time)} yet`);
       }
-      if (!isKnown && !policy.ticks.includes(time)) {
+      if (!isFailed && !policy.ticks.includes(time)) {
         throw badArgument(
           `${formatTime(time)} is not on the schedule of job ${name}: ` +
             'pass a time that the schedule returns, or a failed tick from status()',
         );
       }
-      await this.#makePending(operation, state, time);
+      await this.#makePending(operation, state, time, isFailed);
     });
   }
 
@@ -145,9 +148,9 @@ export class Job implements AsyncDisposable {
     return this.close();
   }
 
-  async #makePending(operation: Operation, state: JobState, time: number): Promise<void> {
+  async #makePending(operation: Operation, state: JobState, time: number, isFailed?: boolean) {
     const { localName, closed } = this.#runner;
     if (state.cursor === undefined) closed.throwIfAborted();
-    await operation.txn(requestTick(localName, state, time));
+    await operation.txn(requestTick(localName, state, time, isFailed));
   }
 }

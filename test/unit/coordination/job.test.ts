@@ -453,3 +453,26 @@ test('giving up a tick keeps the host of its last failure', async () => {
   const { failed, lastFailure } = await job.status();
   assert.deepEqual([failed.length, lastFailure?.host], [1, 'a']);
 });
+
+for (const state of ['failed', 'running']) {
+  test(`a slow retry() of a ${state} tick does not repeat the run of another call`, async (t) => {
+    const { clock, join } = await world();
+    const { coordinator, client } = join();
+    let runs = 0;
+    const work = () => (runs++ === 0 ? fail() : clock.sleep(100));
+    const job = coordinator.job('j', () => null, work, { maxAttempts: 1 });
+    const tick = await job.runNow();
+    await clock.run(1_000);
+    if (state === 'running') await job.retry(tick).then(() => clock.run(0));
+    const send = client.txn.bind(client);
+    const sendLate: typeof send = (...txn) => clock.sleep(1_000).then(() => send(...txn));
+    const { mock } = t.mock.method(client, 'txn', sendLate);
+    const slow = job.retry(tick);
+    await clock.run(0);
+    mock.restore();
+    if (state === 'failed') await job.retry(tick);
+    await clock.run(2_000);
+    await slow;
+    assert.equal(runs, 2);
+  });
+}
