@@ -63,7 +63,7 @@ export const lock = defineCommand({
   usage: 'lock <name> [command arg...]',
   description:
     'Acquires a named lock and runs a command while holding it. Exits with the exit code of the ' +
-    'command, after its child processes have ended too. ' +
+    'command. After a signal, waits for its child processes too. ' +
     'Without a command, raftkv prints the key of the lock and holds the lock until you ' +
     'interrupt it. The command receives the environment variables ETCD_LOCK_KEY and ' +
     'ETCD_LOCK_REV; the revision increases with each new holder. When the lock is lost or at ' +
@@ -108,8 +108,13 @@ export const lock = defineCommand({
           setTimeout(() => program?.kill('SIGKILL'), graceMs).unref();
           note(`${message()}; terminating the command`);
         });
+        // A command that ends by itself may leave a service behind on purpose.
+        const waitFor = async (started: Program) => {
+          const exitCode = await started.exited;
+          return interrupted.aborted || lost.aborted ? started.waitForAll() : exitCode;
+        };
         // Remove the listener before the lock is released, because a release also aborts `lost`.
-        const exitCode = await program.waitForAll().finally(stopListening);
+        const exitCode = await waitFor(program).finally(stopListening);
         return lost.aborted ? ExitCode.lockLost : exitCode;
       } finally {
         await held.release();

@@ -199,6 +199,15 @@ test('lock does not wait for a daemon that its command has started', { skip }, a
   assert.equal(await holder.ended, 0);
 });
 
+test('lock does not wait for a service that its command leaves behind', { skip }, async () => {
+  const script = `nohup ${worker().line} >/dev/null 2>&1 & echo $!`;
+  const holder = start(['lock', 'service', '--', 'sh', '-c', script]);
+  await until('it ends', () => !holder.isRunning);
+  assert.equal(await holder.ended, 0);
+  assert.ok(isAlive(Number(holder.stdout)));
+  assert.deepEqual(await keysBelow('service/'), []);
+});
+
 test('the command of lock reads from stdin and from /dev/tty', withTerminal, async () => {
   const script = 'echo ready; read a; read b </dev/tty; echo "$a and $b"';
   const terminal = inTerminal(`${RAFTKV} lock tty sh -c '${script}' | cat`);
