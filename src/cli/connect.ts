@@ -1,7 +1,13 @@
 /* Connects commands to the cluster, and explains the errors of their calls. */
 import { text as readText } from 'node:stream/consumers';
 import type { ClusterClient } from '../client/cluster-client.js';
-import { CLIENT_PORT_HINT, ClientError, type ClientErrorCode, NOT_GRPC } from '../client/errors.js';
+import {
+  CLIENT_PORT_HINT,
+  ClientError,
+  type ClientErrorCode,
+  NOT_GRPC,
+  SILENT_HINT,
+} from '../client/errors.js';
 import type { Answer, CallOptions } from '../client/types.js';
 import { asError, RaftkvError } from '../lib/errors.js';
 import { describeFileError } from '../lib/files.js';
@@ -257,6 +263,9 @@ function explainCall(error: ClientError, globals: Globals | undefined, unreachab
       }
       // These messages already contain advice.
       if (message.includes(CLIENT_PORT_HINT) || /TLS/.test(message)) return message;
+      if (message.includes(SILENT_HINT)) {
+        return `${message}; try again, or add other members to --endpoints`;
+      }
       return `${message}; ${unreachableAdvice}`;
     case 'CLIENT_TIMEOUT':
       return report('; try `raftkv endpoint health`, or a longer --command-timeout');

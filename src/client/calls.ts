@@ -48,6 +48,11 @@ const RETRIES_PER_SUCCESS = 0.1;
  * retried at another member. Later attempts get a larger fraction.
  */
 const FIRST_ATTEMPT_PART = 1 / 3;
+/**
+ * The limit for a later attempt of a call without a timeout, which doubles each time. A proxy can
+ * send several attempts to a member that hangs, and answers the pings itself.
+ */
+const LONG_ATTEMPT_MS = 20_000;
 /** For the limit on calls in flight, a request counts as one more call per this many bytes. */
 const BYTES_PER_CALL = 32 * 1024;
 /** A call is reported as late after this time, which is longer than an election. */
@@ -70,6 +75,9 @@ export const CALL: Rules<CallOptions> = {
 export const NO_HEADER: ResponseHeader = { clusterId: 0n, memberId: 0n, revision: 0, raftTerm: 0 };
 
 type Route = Pick<Method, 'path' | 'local' | 'blocking'>;
+
+/** @param fail ends the stream with an error */
+type OnOpen = (stream: ChannelStream, endpoint: string, fail: (error: Error) => void) => void;
 
 /** What all attempts of a call have in common. */
 interface Request<T> {
@@ -212,7 +220,7 @@ export class Calls {
   stream(
     route: Route,
     options: CallOptions,
-    onOpen: (stream: ChannelStream, endpoint: string) => void,
+    onOpen: OnOpen,
     onMessage: (message: Buffer) => void,
   ): Promise<void> {
     return this.#send({
@@ -295,8 +303,10 @@ export class Calls {
 
   #attemptTimeoutMs({ deadline, splitsTime, timeouts }: Request<unknown>): number {
     const leftMs = deadline - this.clock.now();
+    if (!splitsTime) return leftMs;
     // After a timeout at each endpoint, it is more likely that the request itself takes long.
-    if (!splitsTime || timeouts >= this.endpoints.all.length) return leftMs;
+    const longAttempts = timeouts - this.endpoints.all.length;
+    if (longAttempts >= 0) return leftMs < Infinity ? leftMs : LONG_ATTEMPT_MS * 2 ** longAttempts;
     const partMs =
       (leftMs === Infinity ? this.commandTimeoutMs() : leftMs) * FIRST_ATTEMPT_PART * 2 ** timeouts;
     return Math.min(leftMs, Math.max(partMs, MIN_ATTEMPT_MS));
@@ -401,21 +411,24 @@ const NO_RESPONSE = new ChannelError(Status.UNAVAILABLE, 'the server ended the s
 function exchange(
   channel: Channel,
   call: ChannelCall,
-  onOpen: (stream: ChannelStream, endpoint: string) => void,
+  onOpen: OnOpen,
   onMessage: (message: Buffer) => void,
 ): Promise<void> {
   return new Promise((resolve, reject) => {
+    const fail = (error: Error): void => {
+      stream.cancel();
+      reject(error);
+    };
     const stream = channel.stream(call, {
       onMessage: (message) => {
         try {
           onMessage(message);
         } catch (thrown) {
-          stream.cancel();
-          reject(asError(thrown));
+          fail(asError(thrown));
         }
       },
       onEnd: (error) => (error === null ? resolve() : reject(error)),
     });
-    onOpen(stream, channel.endpoint);
+    onOpen(stream, channel.endpoint, fail);
   });
 }

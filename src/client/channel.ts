@@ -51,6 +51,11 @@ export interface ChannelStream {
   end(): void;
   /** Cancels the stream. The listener is not called afterwards. */
   cancel(): void;
+  /**
+   * How many bytes of a partly received message have yet to arrive, or 0. Only a stream over the
+   * network has this method.
+   */
+  missingBytes?(): number;
 }
 
 export interface ChannelStreamListener {

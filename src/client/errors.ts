@@ -213,6 +213,10 @@ export function ignoreReason(reason: ClientErrorReason) {
 export const CLIENT_PORT_HINT =
   "endpoints must be a member's --listen-client-urls (port 2379 by default)";
 
+/** Part of the message of a CLIENT_UNREACHABLE error, if the endpoint is silent. */
+export const SILENT_HINT =
+  'the member may still be starting, or it hangs, or its host cannot be reached';
+
 /** Part of the message of a CLIENT_UNREACHABLE error, if the endpoint answers without HTTP/2. */
 export const NOT_GRPC = 'this port does not serve gRPC';
 

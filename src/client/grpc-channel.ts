@@ -1,6 +1,6 @@
 import { randomInt } from 'node:crypto';
 import * as grpc from '@grpc/grpc-js';
-import { SystemClock, withoutPauses } from '../lib/clock.js';
+import { MAX_TIMER_MS, SystemClock, withoutPauses } from '../lib/clock.js';
 import { Deadlines } from '../lib/deadlines.js';
 import { isResolving } from '../lib/names.js';
 import { onAbort } from '../lib/on-abort.js';
@@ -20,11 +20,13 @@ import {
   ClientError,
   noAnswer,
   NOT_GRPC,
+  SILENT_HINT,
   unlessAborted,
   unlessLate,
   unreachable,
 } from './errors.js';
 import { GrpcConnection } from './grpc-connection.js';
+import { sessionOf } from './grpc-internals.js';
 import { FIRST_ADDRESS, SOCKET_SIGNAL, toGrpcTarget } from './grpc-resolver.js';
 import { adaptReceiveWindow } from './receive-window.js';
 import { createTlsSource, type TlsOptions } from './tls-options.js';
@@ -64,7 +66,8 @@ const CHANNEL_OPTIONS: grpc.ClientOptions = {
   'grpc.use_local_subchannel_pool': 1,
   // Detects dead connections while calls or streams wait for a response.
   'grpc.keepalive_time_ms': KEEPALIVE_TIME_MS,
-  'grpc.keepalive_timeout_ms': KEEPALIVE_TIMEOUT_MS,
+  // `#adaptSession` enforces KEEPALIVE_TIMEOUT_MS.
+  'grpc.keepalive_timeout_ms': MAX_TIMER_MS,
 };
 
 /** A gRPC connection to one endpoint. Connects at the first call. */
@@ -73,6 +76,7 @@ export class GrpcChannel implements Channel {
   readonly #closed = new AbortController();
   readonly #open: (options?: grpc.ChannelOptions) => GrpcConnection;
   readonly #timeouts = new Deadlines(withoutPauses(new SystemClock()));
+  readonly #adaptedSessions = new WeakSet();
   #connection: GrpcConnection;
   #isReconnecting = false;
   /** New calls wait for the first dial of `reconnect`, which usually finds a working member. */
@@ -126,13 +130,13 @@ export class GrpcChannel implements Channel {
    * `timeoutMs`. A slow DNS lookup extends the wait up to `maxMs`.
    */
   async ready(timeoutMs: number, signal?: AbortSignal, maxMs = timeoutMs): Promise<void> {
-    let deadline = Date.now() + timeoutMs;
-    const lastDeadline = Date.now() + Math.max(timeoutMs, maxMs);
+    const { clock } = this.#timeouts;
+    let deadline = clock.now() + timeoutMs;
+    const lastDeadline = clock.now() + Math.max(timeoutMs, maxMs);
     this.#checkAfterPause();
     if (this.#firstDial) {
       const late = () => noAnswer(this.endpoint);
-      const until = this.#timeouts.clock.now() + Math.max(timeoutMs, maxMs);
-      await unlessLate(this.#firstDial, signal, this.#timeouts, until, late);
+      await unlessLate(this.#firstDial, signal, this.#timeouts, lastDeadline, late);
     }
     for (;;) {
       if (this.#closed.signal.aborted) throw aborted(this.endpoint);
@@ -144,28 +148,28 @@ export class GrpcChannel implements Channel {
         throw unreachable(this.endpoint, await this.#connectionError());
       }
       const waitsForDns = isResolving(this.#host);
-      if (waitsForDns) deadline = Math.min(Date.now() + timeoutMs, lastDeadline);
-      if (Date.now() >= deadline) {
+      if (waitsForDns) deadline = Math.min(clock.now() + timeoutMs, lastDeadline);
+      if (clock.now() >= deadline) {
         const reason = waitsForDns
           ? 'DNS does not answer'
-          : `no connection within ${Math.round(timeoutMs)} ms`;
+          : `no connection within ${Math.round(timeoutMs)} ms; ${SILENT_HINT}`;
         throw unreachable(this.endpoint, reason);
       }
-      const wakeAt = Math.min(deadline, Date.now() + LOOKUP_POLL_MS);
-      const changed = new Promise((resolve) =>
-        channel.watchConnectivityState(state, wakeAt, resolve),
-      );
-      await unlessAborted(changed, signal);
+      const waitMs = Math.min(deadline - clock.now(), LOOKUP_POLL_MS);
+      const changed = new AbortController();
+      channel.watchConnectivityState(state, Date.now() + waitMs, () => changed.abort(null));
+      // The sleep also ends if fake timers have stopped the timer of grpc-js.
+      await unlessAborted(clock.sleep(waitMs, changed.signal), signal);
     }
   }
 
   unary(call: ChannelCall, request: Uint8Array): Promise<Buffer> {
-    adaptReceiveWindow(this.#connection.channel);
+    this.#adaptSession();
     return this.#connection.unary(call, request);
   }
 
   stream(call: ChannelCall, listener: ChannelStreamListener): ChannelStream {
-    adaptReceiveWindow(this.#connection.channel);
+    this.#adaptSession();
     return this.#connection.stream(call, listener);
   }
 
@@ -182,6 +186,25 @@ export class GrpcChannel implements Channel {
     if (this.#closed.signal.aborted) return;
     this.#closed.abort();
     this.#connection.retire();
+  }
+
+  /** Must be called before each call, because grpc-js may have reconnected. */
+  #adaptSession(): void {
+    const session = sessionOf(this.#connection.channel);
+    if (session === undefined || session.destroyed || this.#adaptedSessions.has(session)) return;
+    this.#adaptedSessions.add(session);
+    adaptReceiveWindow(session);
+    // The timer of grpc-js counts a pause of this process, and fires before the answer is read.
+    const sendPing = session.ping.bind(session);
+    const ping = (onEnd: (error: Error | null) => void): boolean => {
+      const deadline = this.#timeouts.clock.now() + KEEPALIVE_TIMEOUT_MS;
+      const timer = this.#timeouts.add({ deadline, onDeadline: () => onEnd(noAnswer()) });
+      return sendPing((error) => {
+        this.#timeouts.delete(timer);
+        onEnd(error);
+      });
+    };
+    Object.assign(session, { ping });
   }
 
   /**
@@ -304,7 +327,7 @@ const EXPLANATIONS = new Map([
     // Matches the error that Node reports if the server's first bytes are not HTTP/2, and the error
     // of a TLS handshake that did not negotiate HTTP/2.
     /^Protocol error|the peer answers in HTTP\/1\.1/,
-    `${NOT_GRPC}; is it a replica that is waiting to join ` +
+    `${NOT_GRPC}; is it a replica that is starting or waiting to join ` +
       '(see `raftkv status`), a proxy that supports only HTTP/1.1, ' +
       `a metrics port, or another program? ${CLIENT_PORT_HINT}`,
   ],

@@ -11,6 +11,7 @@ import {
   type ChannelStreamListener,
   MOVED,
 } from './channel.js';
+import { missingBytes } from './grpc-internals.js';
 
 /*
  * To cancel a call, gRPC resets its HTTP/2 stream. If the response is already on its way, it
@@ -118,6 +119,7 @@ export class GrpcConnection {
     return {
       send: (message) => isOver || active.write(message),
       end: () => void active.end(),
+      missingBytes: () => missingBytes(active),
       cancel: () => {
         isOver = true;
         this.#reset(active);
@@ -139,7 +141,7 @@ export class GrpcConnection {
   #closeIfUnused(): void {
     if (!this.#isRetired || this.#calls.size > 0) return;
     this.#client.close();
-    setImmediate(() => this.#sockets.abort());
+    this.#clock.defer(() => this.#sockets.abort());
   }
 
   /** Returns the metadata of a call. Throws if the call must not be sent. */
@@ -194,7 +196,7 @@ export class GrpcConnection {
    */
   #reset(active: grpc.Call): void {
     active.cancel();
-    setImmediate(() => active.cancel());
+    this.#clock.defer(() => active.cancel());
     if (++this.#resets % MAX_RESETS === 0 && !this.#isRetired) this.requestReplacement();
   }
 }

@@ -7,7 +7,6 @@
  * pings. This module counts the received bytes instead, because etcd limits the rate of pings.
  */
 import type { ClientHttp2Session } from 'node:http2';
-import type { ChannelInterface } from '@grpc/grpc-js';
 import { SystemClock } from '../lib/clock.js';
 
 /** The default of HTTP/2. */
@@ -22,29 +21,10 @@ const DECAY_MS = QUEUE_MS / GAIN;
 /** The window is not resized by less than this fraction, because each increase costs a frame. */
 const MIN_CHANGE = 1 / 8;
 
-/**
- * The private fields that lead to the session of a connected channel. grpc-js has an option only
- * for a fixed window. If an upgrade renames a field, test/unit/client/distance.slow.test.ts fails.
- */
-interface ChannelInternals {
-  readonly internalChannel?: {
-    readonly currentPicker?: {
-      readonly subchannel?: {
-        getRealSubchannel(): { readonly transport?: { readonly session?: ClientHttp2Session } };
-      };
-    };
-  };
-}
-
 const clock = new SystemClock();
-const adapted = new WeakSet<ClientHttp2Session>();
 
-/** Must be called before each call, because the channel may have reconnected. */
-export function adaptReceiveWindow(channel: ChannelInterface): void {
-  const picker = (channel as ChannelInternals).internalChannel?.currentPicker;
-  const session = picker?.subchannel?.getRealSubchannel().transport?.session;
-  if (session === undefined || session.destroyed || adapted.has(session)) return;
-  adapted.add(session);
+/** grpc-js has an option only for a fixed window. */
+export function adaptReceiveWindow(session: ClientHttp2Session): void {
   // Bun and Deno have their own implementations of HTTP/2, and keep their default windows.
   if ('bun' in process.versions || 'deno' in process.versions) return;
   // All calls share the link, so only the window of the connection limits them.

@@ -1,4 +1,5 @@
 import { backoffMs } from '../lib/backoff.js';
+import type { Clock } from '../lib/clock.js';
 import { onAbort } from '../lib/on-abort.js';
 import {
   type WatchCreateRequest,
@@ -25,6 +26,15 @@ const BACKOFF = { firstMs: 50, maxMs: 1_000 };
 const IDLE_MS = 500;
 /** The maximum number of create requests in flight. */
 const MAX_CREATING = 64;
+/** A stream gets a probe after one such interval of silence, and is replaced after a second one. */
+const SILENCE_MS = 10_000;
+const SILENT = new ChannelError(Status.UNAVAILABLE, 'the watch stream does not answer');
+/**
+ * A watch that every server refuses at once. A progress request would not do, because a server may
+ * ignore it. The revision is refused before permissions are checked, so no denial is logged. Old
+ * releases of etcd accept that revision, but refuse the empty range.
+ */
+const PROBE = { key: 'b', rangeEnd: 'a', startRevision: -1 };
 
 /** One watch, as the stream sees it. */
 export interface Subscriber {
@@ -138,15 +148,18 @@ class WatchStream {
 
   /** Opens a stream to one member, and handles its responses until the stream ends. */
   #follow(signal: AbortSignal): Promise<void> {
-    return this.calls.stream(
+    const ended = new AbortController();
+    const following = this.calls.stream(
       Watch,
       { signal, isIdempotent: true },
-      (stream, endpoint) => {
+      (stream, endpoint, fail) => {
         this.#open = new OpenStream(stream, endpoint, this.onTokenExpired);
         for (const subscriber of this.#subscribers) this.#open.add(subscriber);
+        if (stream.missingBytes) this.#open.monitor(this.calls.clock, ended.signal).catch(fail);
       },
       (message) => this.#open?.onMessage(message),
     );
+    return following.finally(() => ended.abort(null));
   }
 }
 
@@ -155,12 +168,13 @@ class OpenStream {
   /** Whether there was a moment when the server had created all watches. */
   hasResumedAll = false;
   readonly #waiting = new Set<Subscriber>();
-  /** The create requests in flight, oldest first. `subscriber` is null if it has been removed. */
+  /** The create requests in flight, oldest first. A probe or a removed watch has null. */
   readonly #creating: { readonly watchId: bigint; subscriber: Subscriber | null }[] = [];
   readonly #byId = new Map<bigint, Subscriber>();
   readonly #ids = new Map<Subscriber, bigint>();
   readonly #awaitingProgress = new Set<Subscriber>();
   #lastId = 0n;
+  #messages = 0;
   /**
    * etcd's gRPC proxy ignores the IDs that a client chooses, and answers create requests in any
    * order. So watches are created one at a time until the server has accepted an ID.
@@ -201,8 +215,29 @@ class OpenStream {
     this.#send({ case: 'progressRequest', value: {} });
   }
 
+  /**
+   * Rejects if the server leaves a request unanswered and sends nothing else. Pings cannot show
+   * this, because an HTTP/2 proxy answers them even if the member behind it hangs.
+   */
+  async monitor(clock: Clock, ended: AbortSignal): Promise<void> {
+    for (;;) {
+      const messages = this.#messages;
+      const missingBytes = this.stream.missingBytes?.();
+      const expectsAnswer = this.#creating.length > 0;
+      // A sleep counts the pauses of this process, but the clock does not.
+      for (const end = clock.now() + SILENCE_MS; clock.now() < end;) {
+        await clock.sleep(Math.ceil(end - clock.now()), ended);
+        if (ended.aborted) return;
+      }
+      if (this.#messages > messages || this.stream.missingBytes?.() !== missingBytes) continue;
+      if (expectsAnswer) throw SILENT;
+      if (this.#creating.length === 0) this.#create(null);
+    }
+  }
+
   /** @throws an error that ends the stream */
   onMessage(message: Buffer): void {
+    this.#messages++;
     const reply = Watch.response.decode(message);
     if (reply.watchId === ALL_WATCHES && !reply.created) {
       for (const subscriber of this.#awaitingProgress) subscriber.onReply(reply, 0);
@@ -253,11 +288,15 @@ class OpenStream {
   #createWaiting(): void {
     for (const subscriber of this.#waiting) {
       if (this.#creating.length >= this.#maxCreating) return;
-      const watchId = ++this.#lastId;
       this.#waiting.delete(subscriber);
-      this.#creating.push({ watchId, subscriber });
-      this.#send({ case: 'createRequest', value: { ...subscriber.begin(), watchId } });
+      this.#create(subscriber);
     }
+  }
+
+  #create(subscriber: Subscriber | null): void {
+    const watchId = ++this.#lastId;
+    this.#creating.push({ watchId, subscriber });
+    this.#send({ case: 'createRequest', value: { ...(subscriber?.begin() ?? PROBE), watchId } });
   }
 
   #cancel(watchId: bigint): void {

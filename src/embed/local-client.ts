@@ -14,8 +14,8 @@ import { pathsIn, temporaryDirectories } from './temporary-directory.js';
 const NOT_RUNNING = 'the current user is not running an embedded member in that directory';
 const SILENT = 'the process that runs the member does not answer; it may be suspended';
 const NOT_JOINED =
-  'the replica is not a member yet; if its log says "waiting to join a cluster", ' +
-  'use another replica that has data';
+  'the replica is still starting, or is not a member yet; ' +
+  'if its log says "waiting to join a cluster", use another replica that has data';
 
 /** Creates a client that connects to the member in `dataDir` and has all permissions. */
 export function localClient(dataDir: string, options: ClusterClientOptions): ClusterClient {

@@ -1,7 +1,11 @@
 import os from 'node:os';
 import { performance } from 'node:perf_hooks';
+import timers from 'node:timers';
 import { onAbort } from './on-abort.js';
 import { measureRunningMs } from './pauses.js';
+
+// An application's fake timers must not stop its calls, or the renewal of its leases.
+const { clearTimeout, setImmediate, setTimeout } = timers;
 
 /** The program's source of time. It is monotonic: changes of the wall clock do not affect it. */
 export interface Clock {

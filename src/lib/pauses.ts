@@ -1,11 +1,14 @@
 import { performance } from 'node:perf_hooks';
-import { clearInterval, setInterval } from 'node:timers';
+import timers from 'node:timers';
 
 /*
  * Detects pauses of this thread: synchronous work, garbage collection, or a frozen process. After a
  * pause, Node.js fires the timers that are due before it reads its sockets. A timeout that counted
  * the pause would therefore blame the server for an answer that has long arrived.
  */
+
+// See clock.ts.
+const { clearInterval, setInterval } = timers;
 
 const SAMPLE_INTERVAL_MS = 100;
 /** Of the time between two samples, everything above this limit is a pause. */

@@ -1,9 +1,10 @@
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { connect } from 'node:net';
+import { type AddressInfo, connect, createServer } from 'node:net';
 import { test } from 'node:test';
 import { until } from '../../support/until.js';
+import { command as runCommand } from './in-process.js';
 import { Running } from './processes.js';
 import { isBuilt } from './raftkv.js';
 
@@ -38,4 +39,15 @@ test('a command ends although the machine of an endpoint does not answer', { ski
   await until('the command has ended', () => hasEnded);
   assert.equal(await command.ended, 1);
   assert.match(command.stderr, /no connection within 200 ms/);
+});
+
+test('a command does not advise starting a cluster while its member is starting', async (t) => {
+  // A member accepts connections at once, and answers when it has caught up.
+  const server = createServer((socket) => socket.resume().on('error', () => undefined));
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  t.after(() => server.close());
+  const endpoints = `--endpoints=127.0.0.1:${(server.address() as AddressInfo).port}`;
+  const { stderr } = await runCommand(['get', 'key', endpoints, '--dial-timeout=200ms']);
+  assert.match(stderr, /may still be starting/);
+  assert.doesNotMatch(stderr, /raftkv dev/);
 });

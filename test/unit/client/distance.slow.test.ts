@@ -78,11 +78,6 @@ async function serve(t: TestContext, valueBytes = 1_000) {
   const server = new DistantServer(valueBytes);
   const startedAt = performance.now();
   t.mock.method(performance, 'now', () => startedAt + server.roundTrips * ROUND_TRIP_MS);
-  // On a busy machine, the keepalive timeout of grpc-js must not end the connection.
-  const { setTimeout } = globalThis;
-  t.mock.method(globalThis, 'setTimeout', (onTime: () => void, ms: number) =>
-    ms > 1_000 ? setTimeout(onTime, NO_TIMEOUT.timeoutMs).unref() : setTimeout(onTime, ms),
-  );
   const listener = createServer();
   listener.on('stream', (stream, headers) => void server.answer(stream, headers[':path']));
   await once(listener.listen(0, '127.0.0.1'), 'listening');

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { getEventListeners, once } from 'node:events';
+import { createServer as createHttp2Server } from 'node:http2';
 import { type AddressInfo, createServer, type Socket } from 'node:net';
 import { test } from 'node:test';
 import { setFlagsFromString } from 'node:v8';
@@ -112,4 +113,18 @@ test('frees the sockets of failed dials while a member is down', async (t) => {
     sockets.some((socket) => socket.deref() === undefined),
     'all sockets are in memory',
   );
+});
+
+test('a stream knows how much of a large message has yet to arrive', async (t) => {
+  const server = createHttp2Server().on('stream', (stream) => {
+    stream.on('error', () => undefined).respond({ 'content-type': 'application/grpc' });
+    // The prefix of a message with 100 bytes, and the first of them.
+    stream.write(Buffer.of(0, 0, 0, 0, 100, 1));
+  });
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  t.after(() => server.close());
+  const channel = new GrpcChannel(`127.0.0.1:${(server.address() as AddressInfo).port}`);
+  t.after(() => channel.close());
+  const stream = channel.stream(call, listener);
+  await until('the first byte has arrived', () => stream.missingBytes?.() === 99);
 });

@@ -4,6 +4,7 @@ import { existsSync } from 'node:fs';
 import { afterEach, test } from 'node:test';
 import { memberSocket } from '../../../src/embed/member-socket.js';
 import { startNode } from '../../../src/index.js';
+import { SystemClock } from '../../../src/lib/clock.js';
 import { silentLogger } from '../../../src/lib/logger.js';
 import { until } from '../../support/until.js';
 import { Application } from './applications.js';
@@ -56,9 +57,9 @@ test('a start says that it waits for another process, and gives up if that is su
 
   host.signal('SIGSTOP');
   // A millisecond counts as a second.
-  t.mock.timers.enable({ apis: ['setTimeout'] });
-  const ticking = setInterval(() => t.mock.timers.tick(1_000), 1);
-  t.after(() => clearInterval(ticking));
+  const sleep = SystemClock.prototype.sleep.bind(new SystemClock());
+  const sleepBriefly: typeof sleep = (ms, signal) => sleep(ms / 1_000, signal);
+  t.mock.method(SystemClock.prototype, 'sleep', sleepBriefly);
   const message = /the process that runs the member does not answer/;
   await assert.rejects(startNode({ ...options, logger }), { code: 'NODE_NOT_READY', message });
   assert.match(warnings.join(), message);

@@ -2,10 +2,18 @@ import assert from 'node:assert/strict';
 import os from 'node:os';
 import { performance } from 'node:perf_hooks';
 import { test, type TestContext } from 'node:test';
+import nodeTimers from 'node:timers';
 import { BootClock, SystemClock, TICK_MS, TickClock } from '../../../src/lib/clock.js';
 
 /** Far longer than any test. */
 const LONG_MS = 3_600_000;
+
+/** The clock keeps the timers that it finds at its import, so a mock needs a new copy of it. */
+async function importClock({ name }: TestContext): Promise<SystemClock> {
+  const path = `../../../src/lib/clock.js?${encodeURIComponent(name)}`;
+  const copy = (await import(path)) as { SystemClock: typeof SystemClock };
+  return new copy.SystemClock();
+}
 
 test('an aborted sleep ends at once and leaves no timer', async () => {
   const giveUp = new AbortController();
@@ -20,8 +28,8 @@ test('a sleep with an aborted signal ends at once', async () => {
 });
 
 test('a sleep whose end has passed gives Node.js no negative delay, which would print a warning', async (t) => {
-  const { mock } = t.mock.method(globalThis, 'setTimeout');
-  await new SystemClock().sleep(-0.5);
+  const { mock } = t.mock.method(nodeTimers, 'setTimeout');
+  await (await importClock(t)).sleep(-0.5);
   assert.equal(mock.calls[0]?.arguments[1], 0);
 });
 
@@ -29,7 +37,7 @@ test('a sleep longer than the limit of timers lasts its full time', async (t) =>
   t.mock.timers.enable({ apis: ['setTimeout'] });
   const REACH_MS = 2 ** 31 - 1;
   let isOver = false;
-  const slept = new SystemClock().sleep(2 * REACH_MS + 1_000).then(() => (isOver = true));
+  const slept = (await importClock(t)).sleep(2 * REACH_MS + 1_000).then(() => (isOver = true));
   for (const ms of [REACH_MS, REACH_MS, 999]) t.mock.timers.tick(ms);
   await new Promise((resolve) => setImmediate(resolve));
   assert.equal(isOver, false);

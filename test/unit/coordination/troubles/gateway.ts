@@ -6,6 +6,7 @@ import {
   type ServerHttp2Stream,
 } from 'node:http2';
 import type { AddressInfo, Socket } from 'node:net';
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { Channel, ChannelError } from '../../../../src/client/channel.js';
 
 const PREFIX_BYTES = 5;
@@ -13,6 +14,8 @@ const STREAMING = /Watch$|LeaseKeepAlive$|RangeStream$/;
 
 /** Serves a channel over gRPC, and can break its connections in the ways that HTTP/2 allows. */
 export class Gateway {
+  /** The speed of each stream that stays open. */
+  bytesPerSecond = Infinity;
   readonly #server = createServer();
   readonly #sockets = new Set<Socket>();
   readonly #sessions = new Set<ServerHttp2Session>();
@@ -35,6 +38,11 @@ export class Gateway {
     for (const socket of this.#sockets) {
       setImmediate(() => socket.destroyed || socket.resetAndDestroy());
     }
+  }
+
+  /** Like a proxy whose member hangs: only pings and new calls get an answer. */
+  silenceStreams(): void {
+    this.#streams.clear();
   }
 
   resetStreams(code: number): void {
@@ -63,10 +71,19 @@ export class Gateway {
       if (!stream.headersSent) stream.respond(response, { waitForTrailers: true });
       return true;
     };
+    let written = Promise.resolve();
+    const writeSlowly = async (bytes: Buffer): Promise<void> => {
+      for (let at = 0; at < bytes.length && canRespond(); at += this.bytesPerSecond) {
+        stream.write(bytes.subarray(at, at + this.bytesPerSecond));
+        await sleep(1_000);
+      }
+    };
     const onMessage = (message: Buffer): void => {
       const prefix = Buffer.alloc(PREFIX_BYTES);
       prefix.writeUInt32BE(message.length, 1);
-      if (canRespond()) stream.write(Buffer.concat([prefix, message]));
+      const bytes = Buffer.concat([prefix, message]);
+      if (this.bytesPerSecond < Infinity) written = written.then(() => writeSlowly(bytes));
+      else if (canRespond()) stream.write(bytes);
     };
     const onEnd = (error: ChannelError | null): void => {
       const trailers = { 'grpc-status': error?.status ?? 0, 'grpc-message': error?.message ?? '' };

@@ -23,8 +23,10 @@ export class TroubledChannel implements Channel {
   isConnected = true;
   /** The only token that is accepted. */
   token = 'token';
-  /** The requests and the bytes of responses so far. */
+  /** The messages to the member, and the bytes in both directions. */
   readonly cost = { requests: 0, bytes: 0 };
+  /** The method of each call so far. */
+  readonly methods: string[] = [];
   /** Each function ends one open call. */
   readonly open = new Set<(error: ChannelError) => void>();
   /** Decides what happens to a request, in place of its execution. */
@@ -32,6 +34,8 @@ export class TroubledChannel implements Channel {
   /** Called before a request is executed, and before its first response is delivered. */
   onMoment: (moment: 'request' | 'response') => void = () => undefined;
   readonly #timeouts: Deadlines;
+  /** Among the calls up to this number, the watches receive nothing any more. */
+  #silentCalls = 0;
 
   constructor(
     private readonly inner: Channel,
@@ -46,6 +50,7 @@ export class TroubledChannel implements Channel {
   }
 
   unary(call: ChannelCall, request: Uint8Array): Promise<Buffer> {
+    this.cost.bytes += request.length;
     return new Promise((onMessage, onEnd) => {
       this.#start(call, { onMessage, onEnd }, (listener) => {
         this.#execute(call, request).then(
@@ -68,6 +73,10 @@ export class TroubledChannel implements Channel {
 
   /** Like a channel over the network, so that the client divides a timeout among its attempts. */
   reconnect(): void {}
+
+  silenceWatches(): void {
+    this.#silentCalls = this.methods.length;
+  }
 
   endCalls(error = RESET): void {
     for (const end of this.open) end(error);
@@ -92,6 +101,8 @@ export class TroubledChannel implements Channel {
     if (call.signal?.aborted) throw CANCELLED;
     const method = call.path.split('/').at(-1) ?? '';
     let stream: ChannelStream | undefined;
+    const number = this.methods.push(method);
+    let messages = 0;
     let responses = 0;
     const cancel = (): void => {
       this.open.delete(end);
@@ -110,6 +121,7 @@ export class TroubledChannel implements Channel {
     // As in Node.js, timers that are due fire before a response is read.
     const deliver = (task: () => void) =>
       this.clock.defer(() => {
+        if (method === 'Watch' && number <= this.#silentCalls) return;
         if (this.open.has(end) && this.intercept(method) !== 'silence') task();
       });
     this.open.add(end);
@@ -131,6 +143,11 @@ export class TroubledChannel implements Channel {
       if (this.inner.isConnected) stream = forward(listenerOfMember);
       else deliver(() => end(RESET));
     }
-    return { send: (message) => stream?.send(message), end: () => stream?.end(), cancel };
+    const send = (message: Uint8Array): void => {
+      if (messages++ > 0) this.cost.requests++;
+      this.cost.bytes += message.length;
+      stream?.send(message);
+    };
+    return { send, end: () => stream?.end(), cancel, missingBytes: () => 0 };
   }
 }

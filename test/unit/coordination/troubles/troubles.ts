@@ -113,6 +113,10 @@ export const EVENTS: Record<string, Trouble> = {
     call: 'may fail',
     losesData: true,
   },
+  'the member of the watches hangs behind a proxy': {
+    begin: ({ channel }) => channel.silenceWatches(),
+    call: 'succeeds',
+  },
   'the token has expired': { begin: ({ channel }) => (channel.token += '+'), call: 'succeeds' },
   'the token has expired, and the login hangs': {
     ...silent,

@@ -1,0 +1,36 @@
+/*
+ * The private fields of grpc-js that the client reads. If an upgrade renames one of them,
+ * distance.slow.test.ts or grpc-channel.test.ts in test/unit/client fails.
+ */
+import type { ClientHttp2Session } from 'node:http2';
+import type { Call, ChannelInterface } from '@grpc/grpc-js';
+
+interface ChannelInternals {
+  readonly internalChannel?: {
+    readonly currentPicker?: {
+      readonly subchannel?: {
+        getRealSubchannel(): { readonly transport?: { readonly session?: ClientHttp2Session } };
+      };
+    };
+  };
+}
+
+/** One of the nested objects that make up a call. */
+interface CallLayer {
+  readonly call?: CallLayer;
+  readonly child?: CallLayer;
+  readonly underlyingCalls?: CallLayer[];
+  readonly decoder?: { readonly readMessageRemaining: number };
+}
+
+/** Returns undefined unless the channel is connected. */
+export function sessionOf(channel: ChannelInterface): ClientHttp2Session | undefined {
+  const picker = (channel as ChannelInternals).internalChannel?.currentPicker;
+  return picker?.subchannel?.getRealSubchannel().transport?.session;
+}
+
+/** See `ChannelStream.missingBytes`. */
+export function missingBytes(active: Call): number {
+  const attempt = (active as CallLayer).call?.call?.child?.underlyingCalls?.at(-1);
+  return attempt?.call?.child?.decoder?.readMessageRemaining ?? 0;
+}
