@@ -18,36 +18,26 @@ export class SeenHistory {
   /** The checksums of some keys as they were at `revision`. */
   readonly #sample = new Map<string, number>();
   #clusterId = 0n;
+  /** Only a watch with a snapshot keeps a sample, because comparing it downloads the values. */
+  #hasSnapshot = false;
+  /** Whether the sample has had room for all keys of the range. */
+  #hasAllKeys = true;
 
-  /**
-   * @param revision a revision that the cluster has reached, or 0 if none is known yet
-   * @param hasAllKeys whether the sample is known to contain all keys of the range
-   */
+  /** @param revision a revision that the cluster has reached, or 0 if none is known yet */
   constructor(
     private readonly range: KeySelector,
     public revision = 0,
-    private hasAllKeys = false,
   ) {}
 
   addPage(header: ResponseHeader, kvs: readonly KeyValue[]): void {
     this.#clusterId ||= header.clusterId;
+    this.#hasSnapshot = true;
     this.revision ||= header.revision;
     for (const kv of kvs) this.#put(kv);
   }
 
-  /** Reads the sample at `revision`, for a watch that has no snapshot. */
-  async readSample({ context, signal }: Operation): Promise<void> {
-    const { key, rangeEnd } = this.range;
-    const options = { rangeEnd, revision: this.revision, limit: SAMPLE_KEYS };
-    // The watch must also work without a sample, for example if the revision is compacted.
-    const page = await context.client.get(key, options, { signal }).catch(() => undefined);
-    if (page === undefined) return;
-    this.hasAllKeys = !page.more;
-    this.addPage(page.header, page.kvs);
-  }
-
   addChanges({ header, events }: WatchResponse): void {
-    for (const { type, kv } of events) {
+    for (const { type, kv } of this.#hasSnapshot ? events : []) {
       if (type === 'put') this.#put(kv);
       else this.#sample.delete(keyOf(kv.key));
     }
@@ -87,7 +77,7 @@ export class SeenHistory {
 
   /** @param kvs the first of the range's `count` keys */
   #matches(kvs: readonly KeyValue[], count: number): boolean {
-    if (this.hasAllKeys && count !== this.#sample.size) return false;
+    if (this.#hasSnapshot && this.#hasAllKeys && count !== this.#sample.size) return false;
     const stored = new Map(kvs.map((kv) => [keyOf(kv.key), checksum(kv)]));
     const lastKey = keyOf(kvs.at(-1)?.key ?? '');
     const wasRead = (key: string) => kvs.length === count || key <= lastKey;
@@ -99,7 +89,7 @@ export class SeenHistory {
     if (this.#sample.size < SAMPLE_KEYS || this.#sample.has(key)) {
       this.#sample.set(key, checksum(kv));
     } else {
-      this.hasAllKeys = false;
+      this.#hasAllKeys = false;
     }
   }
 }

@@ -1,10 +1,13 @@
+import { hasReason } from '../../client/errors.js';
 import type { KeyValue, Watcher, WatchResponse } from '../../client/types.js';
 import { backoffMs } from '../../lib/backoff.js';
 import { Condition } from '../../lib/condition.js';
+import { asError } from '../../lib/errors.js';
 import { is, rule, type Rules } from '../../lib/options.js';
 import { CALL, checkCall } from '../arguments.js';
 import { type Context, type Operation, run, runUntil } from '../context.js';
 import { closed, CoordinationError, hasCode, timedOut } from '../errors.js';
+import { REFUSAL_BACKOFF, retry } from '../retry.js';
 import type { Call, Entry, Key } from '../types.js';
 import { type Decoder, type KeySelector, keyText, prefixRange, toEntry } from '../values.js';
 import { type ChangeEvent, changes, type DeleteEvent, type PutEvent, toPut } from './watch.js';
@@ -135,8 +138,14 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
     this.#onUnreadable = (error, key) => this.#callBack(() => onUnreadable(error, key));
     this.#staleAfterMs = staleAfterMs;
     this.#confirmedAt = context.clock.now();
+    // A password can be wrong for a while when it is changed.
+    const onFailure = (thrown: unknown): void => {
+      if (this.#revision === 0 || !hasReason(thrown, 'AUTH_FAILED')) throw thrown;
+      context.reportRetry(asError(thrown));
+      this.#incoming = new Content();
+    };
     this.#following = runUntil(context, [this.signal], (operation) =>
-      this.#follow(operation),
+      retry(operation, REFUSAL_BACKOFF, () => this.#follow(operation), onFailure),
     ).catch((err: unknown) => {
       // Before the first snapshot, the call of `mirror` receives the error.
       const isUnexpected = this.#revision > 0 && !hasCode(err, 'COORDINATION_CLOSED');

@@ -178,7 +178,7 @@ async function* untilReplaced(
   const { client } = operation.context;
   const { signal } = operation;
   const { key, rangeEnd } = range;
-  const seen = new SeenHistory(range, 0, from === 'snapshot');
+  const seen = new SeenHistory(range);
   let startRevision = typeof from === 'number' ? from : 0;
   if (from === 'snapshot') {
     const reader: RangeReader = {
@@ -205,8 +205,6 @@ async function* untilReplaced(
       // The caller may have asked for a revision that does not exist yet.
       seen.revision = startRevision === 0 ? revision : Math.min(startRevision - 1, revision);
       if (startRevision === 0) yield { type: 'synced', revision };
-      // A sample stays valid only if the watch receives all later changes.
-      if (seen.revision > 0 && startRevision <= revision + 1) await seen.readSample(operation);
     }
   }
 }

@@ -267,11 +267,12 @@ test('a process that pauses often sends another renewal if one gets no answer', 
   lease.throwIfLost();
 });
 
-test('a watch that has seen no event notices a new store with a higher revision', async () => {
+test('a watch that has seen only its snapshot notices a new store with a higher revision', async () => {
   await using stage = await Stage.open();
   const { store, channel, coordinator } = stage;
   await store.client.put('flag', 'old');
-  const events = coordinator.watch('flag')[Symbol.asyncIterator]();
+  const events = coordinator.watch('flag', { from: 'snapshot' })[Symbol.asyncIterator]();
+  await events.next();
   await events.next();
   const next = events.next();
   await stage.pass(100);
@@ -411,4 +412,80 @@ test("an outage that etcd's proxy reports with the status UNKNOWN is no refusal"
   stage.channel.intercept = () => new ChannelError(Status.UNKNOWN, EtcdError.leaderChanged);
   const expected = { code: 'CLIENT_UNAVAILABLE', maybeApplied: true };
   await assert.rejects(stage.coordinator.put('k', ''), expected);
+});
+
+test('an open mirror outlasts a wrong password, but a new mirror or watch fails', async () => {
+  await using stage = await Stage.open();
+  const { store, channel, coordinator, log } = stage;
+  await store.client.put('old', '');
+  const map = await coordinator.mirror('');
+  const refusal = new ChannelError(Status.INVALID_ARGUMENT, EtcdError.authFailed);
+  channel.token += '+';
+  channel.intercept = (method) => (method === 'Authenticate' ? refusal : undefined);
+  channel.endCalls();
+  await stage.pass(15_000);
+  const expected = { reason: 'AUTH_FAILED' };
+  await assert.rejects(stage.run(coordinator.mirror('')), expected);
+  await assert.rejects(stage.run(coordinator.watch('')[Symbol.asyncIterator]().next()), expected);
+  await store.client.del('old');
+  await store.client.put('new', '');
+  channel.intercept = () => undefined;
+  await stage.until('the map is fresh', () => !map.isStale);
+  assert.deepEqual([...map.keys()], ['new']);
+  assert.equal(log.with('still waiting for the cluster')[0]?.err?.message, EtcdError.authFailed);
+});
+
+test('a mirror does not reach the revision of a deletion that its watch has missed', async () => {
+  await using stage = await Stage.open();
+  await stage.store.client.put('key', '');
+  const map = await stage.coordinator.mirror('key');
+  await stage.pass(0);
+  stage.channel.silenceWatches();
+  const { header } = await stage.store.client.del('key');
+  await assert.rejects(stage.run(map.waitFor(header.revision)), { code: 'COORDINATION_TIMEOUT' });
+});
+
+test('a put with an unknown outcome keeps its lease, and so its key', async () => {
+  const { cluster, join } = await world();
+  const { coordinator, channel } = join();
+  channel.fate = (method) => (/Put|Txn/.test(method) ? 'lost' : 'done');
+  await assert.rejects(coordinator.put('key', '', { ttlMs: HOUR_MS }), { maybeApplied: true });
+  await coordinator.close();
+  assert.deepEqual(await cluster.keys(), ['key']);
+});
+
+test('a plain watch reads no values when it starts or resumes', async () => {
+  await using stage = await Stage.open();
+  const { store, channel, coordinator } = stage;
+  await store.client.put('key/old', 'x'.repeat(10_000));
+  const events = coordinator.watch('key/')[Symbol.asyncIterator]();
+  await events.next();
+  await store.client.put('key/new', '');
+  await events.next();
+  void events.next();
+  channel.endCalls();
+  await stage.pass(1_000);
+  assert.ok(channel.cost.bytes < 1_000, `${channel.cost.bytes} bytes`);
+});
+
+test('a silent watch resumes within a minute, even if its next streams are silent too', async () => {
+  await using stage = await Stage.open();
+  const { store, channel, client } = stage;
+  const next = client.watch('key')[Symbol.asyncIterator]().next();
+  await stage.pass(100_000);
+  assert.equal(channel.methods.filter((method) => method === 'Watch').length, 1);
+  channel.intercept = () => 'silence';
+  await store.client.put('key', '');
+  await stage.pass(45_000);
+  channel.intercept = () => undefined;
+  await stage.run(next, 15_000);
+});
+
+test('a read without a timeout is repeated if a proxy sends it to a hanging member twice', async () => {
+  await using stage = await Stage.open();
+  stage.channel.intercept = () => 'silence';
+  const leader = stage.coordinator.leader('name')[Symbol.asyncIterator]().next();
+  await stage.pass(5_000);
+  stage.channel.intercept = () => undefined;
+  await stage.run(leader, 30_000);
 });
