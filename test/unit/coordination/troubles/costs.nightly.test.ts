@@ -1,0 +1,3 @@
+import { testCosts } from './costs.js';
+
+testCosts();
