@@ -5,7 +5,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { runInNewContext } from 'node:vm';
-import { type Coordinator, CoordinationError, json, text } from '../../../../src/client.js';
+import { CoordinationError, type Coordinator, json, text } from '../../../../src/client.js';
 import { world } from '../support.js';
 
 const errorWith = (fields: object) => Object.assign(new Error(), fields);
