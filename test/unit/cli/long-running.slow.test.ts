@@ -341,7 +341,8 @@ const canMountProc = spawnSync(WITH_PROC[0], [...WITH_PROC.slice(1), 'true']).st
 test('lock as process 1 does not wait for zombies', { skip: skip || !canMountProc }, async () => {
   const { line, finish } = worker();
   const program = [...WITH_PROC, process.execPath, executable];
-  const holder = start(['lock', 'zombie', 'sh', '-c', `${line} &`], { program });
+  const script = `trap "" HUP; ${line} & kill -HUP $PPID`;
+  const holder = start(['lock', 'zombie', 'sh', '-c', script], { program });
   await holder.said(/waiting for/);
   finish();
   await until('it ends', () => !holder.isRunning);
