@@ -1,5 +1,6 @@
 import type { Clock } from '../lib/clock.js';
 import { CallerTree, MEMBER, type Owner } from './callers.js';
+import { CongestionWindow } from './congestion-window.js';
 import { FairQueue } from './fair-queue.js';
 import type { Task, TurnScheduler } from './turn-scheduler.js';
 
@@ -11,34 +12,39 @@ export const MAX_WEIGHT = 16_000;
 /** The maximum weight queued ahead of a new request, while load is shed or memory is short. */
 const MAX_BACKLOG = 3 * MAX_WEIGHT;
 
+interface LaneTraits {
+  /** The maximum total weight of the requests that run concurrently. */
+  readonly capacity: number;
+  /**
+   * What happens to a request whose own timeout is longer than the member's request timeout:
+   *
+   * - `capped`: it waits only for the request timeout, so that its client can try another member.
+   * - `paused`: the same, but its connection is slowed down instead of being refused.
+   * - `honored`: if it has a deadline, it may wait until then.
+   */
+  readonly longTimeout: 'capped' | 'paused' | 'honored';
+}
+
 /**
- * For each kind of request, the maximum total weight of the requests that run concurrently. Each
- * kind has its own lane (see `Lane`), so a flood of puts or lists does not delay the requests that
- * keep leases, locks and the cluster alive.
+ * Each kind of request has its own lane (see `Lane`), so a flood of puts or lists does not delay
+ * the requests that keep leases, locks and the cluster alive.
  */
-export const CAPACITIES = {
-  writes: MAX_WEIGHT,
+export const LANES = {
+  writes: { capacity: MAX_WEIGHT, longTimeout: 'paused' },
   /** The lane for lease revocations, lock releases, compactions and administrative requests. */
-  urgentWrites: MAX_WEIGHT / 8,
-  renewals: MAX_WEIGHT,
+  urgentWrites: { capacity: MAX_WEIGHT / 8, longTimeout: 'capped' },
+  renewals: { capacity: MAX_WEIGHT, longTimeout: 'capped' },
   /**
    * Linearizable reads. A read occupies this lane until a majority has confirmed the leader and
    * this member has applied the entries that the read must see.
    */
-  reads: MAX_WEIGHT,
+  reads: { capacity: MAX_WEIGHT, longTimeout: 'capped' },
   /** Range reads. A read occupies this lane only until its first step has run. */
-  lists: 16,
+  lists: { capacity: 16, longTimeout: 'honored' },
   /** Range reads that need several steps. Each holds its partial result in memory. */
-  longLists: 3,
-} as const;
+  longLists: { capacity: 3, longTimeout: 'honored' },
+} satisfies Record<string, LaneTraits>;
 
-/**
- * The acceptable increase in a request's latency under load. If the latency increases by more, new
- * requests wait in the queue.
- */
-const TARGET_DELAY_MS = 500;
-/** The window of a lane, which limits the weight in flight, does not shrink below this value. */
-const MIN_WINDOW = 64;
 /**
  * A request may exceed a lane's limits by this factor if its connection has no other request in
  * that lane.
@@ -132,9 +138,7 @@ export interface AdmissionOptions {
 
 /** Decides whether a request starts, waits or is refused. See docs/design/overload.md. */
 export class Admission {
-  readonly lanes = Object.fromEntries(
-    Object.entries(CAPACITIES).map(([kind, capacity]) => [kind, new Lane(this, capacity)]),
-  ) as Record<keyof typeof CAPACITIES, Lane>;
+  readonly lanes: Record<keyof typeof LANES, Lane>;
   /** The number of refused requests, over all lanes. */
   refusedCount = 0;
   /** These connections are never paused, because their renewals would wait behind their writes. */
@@ -142,7 +146,10 @@ export class Admission {
   #refusedOwner = MEMBER;
   readonly #refusals = new Refusals();
 
-  constructor(readonly options: AdmissionOptions) {}
+  constructor(readonly options: AdmissionOptions) {
+    const lanes = Object.entries(LANES).map(([kind, traits]) => [kind, new Lane(this, traits)]);
+    this.lanes = Object.fromEntries(lanes) as Admission['lanes'];
+  }
 
   /**
    * The caller whose request was refused most recently, or null if there was no recent refusal.
@@ -201,8 +208,53 @@ interface Waiter {
   readonly fail: (error: Error) => void;
 }
 
+/** Decides how long the requests of one lane may wait, and how many of them. */
+class SheddingPolicy {
+  readonly #refusals = new Refusals();
+
+  constructor(
+    private readonly admission: Admission,
+    private readonly traits: LaneTraits,
+    private readonly window: CongestionWindow,
+  ) {}
+
+  isShedding(now: number): boolean {
+    return now - this.#refusals.lastAt < SHEDDING_MS;
+  }
+
+  maxWaitMs(remainingMs: number): number {
+    if (this.traits.longTimeout === 'honored' && remainingMs < Infinity) return remainingMs;
+    return Math.min(remainingMs, this.admission.options.requestTimeoutMs);
+  }
+
+  mayPause({ budget, timeoutMs }: Waiter): boolean {
+    const { options, leaseHolders } = this.admission;
+    if (leaseHolders.has(budget.owner)) return false;
+    return this.traits.longTimeout === 'paused' && timeoutMs > options.requestTimeoutMs;
+  }
+
+  /**
+   * The maximum weight that may be queued ahead of a new request.
+   * @param queued how many requests its connection has in the queue
+   */
+  maxBacklog(waiter: Waiter, queued: number, now: number): number {
+    const { owner, mayGrow } = waiter.budget;
+    if (!this.#refusals.isShedding(owner, waiter.timeoutMs, now)) {
+      return mayGrow || this.mayPause(waiter) ? Infinity : MAX_BACKLOG;
+    }
+    if (queued < QUIET_REQUESTS) return MAX_BACKLOG;
+    const spareMs = Math.max(0, waiter.deadline - now - this.window.neededMs);
+    return Math.min(MAX_BACKLOG, (this.window.weightPerMs * spareMs) / 2);
+  }
+
+  refuse({ budget, timeoutMs, fail }: Waiter, now: number): void {
+    this.#refusals.add(budget.owner, timeoutMs, now);
+    fail(this.admission.refuse(budget.owner, timeoutMs, now));
+  }
+}
+
 /**
- * Admission control for one kind of request.
+ * The queue for one kind of request.
  *
  * Requests start immediately until one of them takes too long. From then on, a window limits the
  * total weight of the requests in flight (a large write weighs more than a small one). The window
@@ -210,15 +262,12 @@ interface Waiter {
  * requests wait in a queue in which callers take turns. A request is refused when its turn comes
  * too late for its deadline. If a caller's backlog is too long, either its new request or its
  * oldest queued request is refused, whichever has less time left.
- *
- * The window is managed as in TCP. The lane measures the latency of one request at a time, called
- * the probe. A completed request acknowledges all requests that started before it, so a request
- * that never completes does not keep occupying the window.
  */
 class Lane {
   /** The weight of the requests that have started and not ended. */
   readonly running = new CallerTree();
-  readonly #refusals = new Refusals();
+  readonly #window: CongestionWindow;
+  readonly #policy: SheddingPolicy;
   /**
    * The queue holds only ids, which are the keys of `#waiters`. This allows an expired request to
    * be freed while its id is still queued.
@@ -236,23 +285,15 @@ class Lane {
   #queueCredit = 0;
   #lastId = 0;
   #isDrainScheduled = false;
-  /**
-   * `#started` is the total weight of all requests that the lane has admitted so far.
-   * `#acknowledged` is the highest `Ticket.position` among the requests that have succeeded.
-   */
-  #started = 0;
-  #acknowledged = 0;
-  /** The limit for the weight in flight. Infinity while the lane is not congested. */
-  #window = Infinity;
-  #probe: { position: number; inFlight: number; startedAt: number } | null = null;
-  /** `#baseMs` is the latency without load. `#averageMs` is a moving average of the latency. */
-  #baseMs: number | null = null;
-  #averageMs = 0;
 
   constructor(
     private readonly admission: Admission,
-    private readonly capacity: number,
-  ) {}
+    private readonly traits: LaneTraits,
+  ) {
+    const hasExcess = (now: number) => this.#waiters.size > 0 || this.#policy.isShedding(now);
+    this.#window = new CongestionWindow(admission.options.clock, traits.capacity, hasExcess);
+    this.#policy = new SheddingPolicy(admission, traits, this.#window);
+  }
 
   /**
    * Returns a ticket if the request may start at once. This is a hot path.
@@ -263,10 +304,7 @@ class Lane {
   tryEnter({ budget }: AdmittedCall, cost: number, now: number): Ticket | null {
     if (!budget || budget.owner === MEMBER) return BYPASS;
     const { owner } = budget;
-    const isProbeLate = this.#probe && now - this.#probe.startedAt > this.#targetMs();
-    if (isProbeLate && this.#window === Infinity) {
-      this.#window = Math.max(MIN_WINDOW, this.#inFlight());
-    }
+    this.#window.checkProbe(now);
     if (!this.#canStart(owner)) return null;
     const weight = owner.costFactor * cost;
     this.#queueCredit = this.#waiters.size > 0 ? this.#queueCredit + weight : 0;
@@ -291,35 +329,30 @@ class Lane {
 
     const { owner } = budget;
     const weight = owner.costFactor * cost;
-    const deadline = now + this.#timeLeft(call);
+    const deadline = now + this.#policy.maxWaitMs(remainingMs);
     const waiter = { budget, weight, deadline, timeoutMs: remainingMs + unreadMs, start, fail };
     const backlog = this.#queue.turnsBefore(owner.path) * this.#meanWeight;
+    const queued = this.#queue.find(owner.path)?.amount ?? 0;
+    const maxBacklog = this.#policy.maxBacklog(waiter, queued, now);
     // If the caller's backlog is too long, refuse either this request or the caller's oldest queued
     // request, whichever has less time left. Usually the oldest request is refused, which lets the
     // caller's new requests succeed as soon as the overload ends.
-    const oldestId = backlog > this.#maxBacklog(waiter, now) ? this.#queue.oldest(owner.path) : 0;
+    const oldestId = backlog > maxBacklog ? this.#queue.oldest(owner.path) : 0;
     if (deadline < (this.#waiters.get(oldestId)?.deadline ?? -Infinity)) {
-      return this.#refuse(waiter, now);
+      return this.#policy.refuse(waiter, now);
     }
     this.#meanWeight += (weight - this.#meanWeight) / (this.#waiters.size + 1);
     this.#waiters.set(++this.#lastId, waiter);
     this.#queue.push(owner.path, this.#lastId);
-    budget.onQueued(this.#cancel.bind(this, this.#lastId), this.#mayPause(waiter));
+    budget.onQueued(this.#cancel.bind(this, this.#lastId), this.#policy.mayPause(waiter));
     if (oldestId === 0) return;
     this.#queue.removeOldest(owner.path);
     const oldest = this.#take(oldestId);
-    if (oldest) this.#refuse(oldest, now);
+    if (oldest) this.#policy.refuse(oldest, now);
   }
 
   #cancel(id: number): void {
     this.#take(id)?.fail(this.admission.options.timeout);
-  }
-
-  /** A client that sends writes with a long timeout, or none, is slowed down instead of refused. */
-  #mayPause({ budget, timeoutMs }: Waiter): boolean {
-    const { lanes, options, leaseHolders } = this.admission;
-    if (leaseHolders.has(budget.owner)) return false;
-    return this === lanes.writes && timeoutMs > options.requestTimeoutMs;
   }
 
   /** Whether a request of this owner would start at once. */
@@ -332,7 +365,7 @@ class Lane {
   /** See `Ticket.leave`. */
   onEnd({ node, weight, position }: Ticket, hasSucceeded: boolean): void {
     node.release(weight);
-    if (hasSucceeded) this.#acknowledge(position);
+    if (hasSucceeded) this.#window.acknowledge(position);
     if (this.#waiters.size === 0 || this.#isDrainScheduled) return;
     this.#isDrainScheduled = true;
     this.admission.options.scheduler.defer('admission', MEMBER, this.#drain);
@@ -346,102 +379,29 @@ class Lane {
     }
     // If all requests in flight were lost, the window would stay full forever. So start one more
     // request. When it succeeds, all earlier requests stop counting against the window.
-    if (Math.max(this.#inFlight(), this.running.amount) < this.capacity) this.#startNext(now);
-  }
-
-  /**
-   * Returns how long a request may wait. A range read that has a deadline may wait until that
-   * deadline. For all other requests, the member's request timeout also limits the wait, so that
-   * the client gets an error in time to try another member.
-   */
-  #timeLeft({ remainingMs = Infinity }: AdmittedCall): number {
-    const { lanes, options } = this.admission;
-    const isScan = this === lanes.lists || this === lanes.longLists;
-    if (isScan && remainingMs < Infinity) return remainingMs;
-    return Math.min(remainingMs, options.requestTimeoutMs);
-  }
-
-  #inFlight(): number {
-    return this.#started - this.#acknowledged;
-  }
-
-  #targetMs(): number {
-    return TARGET_DELAY_MS + (this.#baseMs ?? 0);
-  }
-
-  /**
-   * The estimated time that a request needs to finish once it has started, plus a safety margin.
-   */
-  #neededMs(): number {
-    return 1.5 * this.#averageMs;
+    if (Math.max(this.#window.inFlight, this.running.amount) < this.traits.capacity) {
+      this.#startNext(now);
+    }
   }
 
   #hasRoom(factor = 1): boolean {
     const { amount } = this.running;
     if (amount === 0) return true;
-    return amount < factor * this.capacity && this.#inFlight() < factor * this.#window;
-  }
-
-  #isShedding(now: number): boolean {
-    return now - this.#refusals.lastAt < SHEDDING_MS;
-  }
-
-  /** The maximum weight that may be queued ahead of a new request. */
-  #maxBacklog(waiter: Waiter, now: number): number {
-    const { owner, mayGrow } = waiter.budget;
-    if (!this.#refusals.isShedding(owner, waiter.timeoutMs, now)) {
-      return mayGrow || this.#mayPause(waiter) ? Infinity : MAX_BACKLOG;
-    }
-    const leftMs = waiter.deadline - now;
-    if ((this.#queue.find(owner.path)?.amount ?? 0) < QUIET_REQUESTS) return MAX_BACKLOG;
-    const weightPerMs = Math.min(this.#window, this.capacity) / (this.#averageMs + 1);
-    return Math.min(MAX_BACKLOG, (weightPerMs * Math.max(0, leftMs - this.#neededMs())) / 2);
-  }
-
-  #refuse({ budget, timeoutMs, fail }: Waiter, now: number): void {
-    this.#refusals.add(budget.owner, timeoutMs, now);
-    fail(this.admission.refuse(budget.owner, timeoutMs, now));
+    return (
+      amount < factor * this.traits.capacity && this.#window.inFlight < factor * this.#window.size
+    );
   }
 
   #begin(owner: Owner, weight: number, now: number): Ticket {
     const { running } = this;
-    const position = (this.#started += weight);
-    if (!this.#probe || running.amount === 0) {
-      this.#probe = { position, inFlight: this.#inFlight(), startedAt: now };
-    }
+    const position = this.#window.start(weight, now, running.amount === 0);
     // Count the weight per owner only if the lane is busy. Finding the owner's node takes time, and
     // the count makes no difference while the lane is almost empty.
-    const isCounted = this.#window < Infinity || running.amount + weight > this.capacity / 8;
+    const isCounted =
+      this.#window.size < Infinity || running.amount + weight > this.traits.capacity / 8;
     const node = isCounted ? running.at(owner.path) : running;
     node.add(weight);
     return new Ticket(this, node, weight, position);
-  }
-
-  /**
-   * Acknowledges the requests that started up to `position`. If the probe is among them, the window
-   * is adjusted according to the probe's latency.
-   */
-  #acknowledge(position: number): void {
-    this.#acknowledged = Math.max(this.#acknowledged, position);
-    const probe = this.#probe;
-    if (!probe || position < probe.position) return;
-    this.#probe = null;
-    const now = this.admission.options.clock.now();
-    const latencyMs = now - probe.startedAt;
-    // When the window is at its minimum, the latency is caused by the network or the disks rather
-    // than by load.
-    const isUnloaded = this.#window === MIN_WINDOW && probe.inFlight <= MIN_WINDOW;
-    this.#baseMs = Math.min(latencyMs, isUnloaded ? this.#targetMs() : (this.#baseMs ?? Infinity));
-    const targetMs = this.#targetMs();
-    // Cap the latency here and the factor below, so that a single pause, such as an election, has
-    // only a limited effect on the average and on the window.
-    this.#averageMs += (Math.min(latencyMs, 2 * targetMs) - this.#averageMs) / 4;
-    if (this.#waiters.size === 0 && latencyMs <= targetMs && !this.#isShedding(now)) {
-      this.#window = Infinity;
-    } else if (this.#window < Infinity) {
-      const factor = Math.min(Math.max(targetMs / latencyMs, 1 / 2), 2);
-      this.#window = Math.max(MIN_WINDOW, Math.min(factor * this.#window, this.capacity));
-    }
   }
 
   readonly #drain: Task = () => {
@@ -469,8 +429,8 @@ class Lane {
       const { budget, weight, deadline, start, fail } = waiter;
       if (budget.isCancelled || deadline <= now) {
         fail(this.admission.options.timeout);
-      } else if (deadline - now < this.#neededMs() && this.#waiters.size > 0) {
-        this.#refuse(waiter, now);
+      } else if (deadline - now < this.#window.neededMs && this.#waiters.size > 0) {
+        this.#policy.refuse(waiter, now);
       } else {
         if (this.#queueCredit > 0) this.#queueCredit -= weight;
         this.#queue.charge(weight, MAX_WEIGHT);

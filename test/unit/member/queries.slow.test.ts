@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { CAPACITIES } from '../../../src/admission/admission.js';
+import { LANES } from '../../../src/admission/admission.js';
 import { Owner } from '../../../src/admission/callers.js';
 import { SLICE_MS, TURN_MS } from '../../../src/admission/turn-scheduler.js';
 import { CommandKind } from '../../../src/kv/commands.js';
@@ -19,7 +19,7 @@ import { put as putOperation, rangeOf } from '../kv/support.js';
 import { put, startLeader, write } from './support.js';
 
 /** Includes the slot that is reserved for a connection without another long read. */
-const MAX_LONG_READS = CAPACITIES.longLists + 1;
+const MAX_LONG_READS = LANES.longLists.capacity + 1;
 
 /** A caller whose free buffer space the test sets. */
 class Caller implements CallBudget {
