@@ -22,7 +22,7 @@ Kinds (default: all). The last two are decided by the folder, whatever the name 
   --repetition   test/system/repetition, which repeats each call of the library
 
 Options that begin with --test- go to Node.js, such as --test-name-pattern and --test-concurrency.
-In a pipe, only failures, skipped tests and a summary are printed, unless you pass --test-reporter.`;
+In a pipe, tests that pass are only counted, unless you pass --test-reporter.`;
 
 const KINDS = ['quick', 'slow', 'nightly', 'clients', 'repetition'];
 /** The options of Node.js whose value can be a separate argument. */
@@ -175,9 +175,14 @@ const flags = [
   `--test-timeout=${areShort ? PROCESS_TIMEOUT_MS : LONG_TIMEOUT_MS}`,
   ...options.map(({ rawName, value }) => (value === undefined ? rawName : `${rawName}=${value}`)),
 ];
-if (!process.stdout.isTTY && !values['test-reporter']) {
-  console.error('Running the tests. This can take minutes, and tests that pass print nothing.');
-  flags.push(`--test-reporter=${import.meta.resolve('./support/brief-reporter.js')}`);
+if (!values['test-reporter']) {
+  const brief = import.meta.resolve('./support/brief-reporter.js');
+  flags.push(`--test-reporter=${process.stdout.isTTY ? 'spec' : brief}`);
+}
+if (values['test-name-pattern']) {
+  if (!values['test-reporter-destination']) flags.push('--test-reporter-destination=stdout');
+  const reporter = import.meta.resolve('./support/require-match.js');
+  flags.push(`--test-reporter=${reporter}`, '--test-reporter-destination=stderr');
 }
 hideCloudAccount();
 const folder = await compiled(project);

@@ -1,25 +1,47 @@
+import { Transform } from 'node:stream';
+import { clearInterval, setInterval } from 'node:timers';
 import { inspect } from 'node:util';
+import { FILTERED } from './require-match.js';
 
 /** How much of the output of a test process is kept for its next failure. */
 const MAX_OUTPUT_LENGTH = 20_000;
-/** Node.js 20 reports the tests that --test-name-pattern excludes as skipped. */
-const FILTERED = 'test name does not match pattern';
+const PROGRESS_SECONDS = 30;
 
-/** A reporter for logs. It prints failures, skipped tests, diagnostics and the summary. */
-export default async function* briefReporter(events) {
-  let output = '';
-  for await (const { type, data } of events) {
-    if (type === 'test:stdout' || type === 'test:stderr') {
-      output = (output + data.message).slice(-MAX_OUTPUT_LENGTH);
-    } else if (type === 'test:diagnostic') {
-      yield `# ${data.message}\n`;
-    } else if (type === 'test:pass' && data.skip && data.skip !== FILTERED) {
-      yield `skipped: ${data.name}${data.skip === true ? '' : ` (${data.skip})`}\n`;
-    } else if (type === 'test:fail' && data.details.error.failureType !== 'subtestsFailed') {
-      const { error } = data.details;
-      const details = inspect(typeof error.cause === 'object' ? error.cause : error);
-      yield `${output}\nnot ok - ${data.name}\n  at ${data.file}:${data.line}\n${details}\n\n`;
-      output = '';
-    }
+let output = '';
+let passed = 0;
+let seconds = 0;
+
+function describe({ type, data }) {
+  if (type === 'test:stdout' || type === 'test:stderr') {
+    output = (output + data.message).slice(-MAX_OUTPUT_LENGTH);
+  } else if (type === 'test:diagnostic') {
+    return `# ${data.message}\n`;
+  } else if (type === 'test:pass' && !data.skip) {
+    if (data.details.type !== 'suite') passed++;
+  } else if (type === 'test:pass' && data.skip !== FILTERED) {
+    return `skipped: ${data.name}${data.skip === true ? '' : ` (${data.skip})`}\n`;
+  } else if (type === 'test:fail' && data.details.error.failureType !== 'subtestsFailed') {
+    const { error } = data.details;
+    const details = inspect(typeof error.cause === 'object' ? error.cause : error);
+    const text = `${output}\nnot ok - ${data.name}\n  at ${data.file}:${data.line}\n${details}\n\n`;
+    output = '';
+    return text;
   }
+  return undefined;
 }
+
+/** A reporter for logs. It prints progress, failures, skipped tests, diagnostics and a summary. */
+const reporter = new Transform({
+  writableObjectMode: true,
+  transform: (event, _encoding, done) => done(null, describe(event)),
+  flush(done) {
+    clearInterval(timer);
+    done();
+  },
+});
+const timer = setInterval(() => {
+  seconds += PROGRESS_SECONDS;
+  reporter.push(`running for ${seconds} s; passed so far: ${passed}\n`);
+}, PROGRESS_SECONDS * 1000).unref();
+
+export default reporter;

@@ -15,7 +15,13 @@ function runTests(...args: string[]) {
 }
 
 test('the runner fails if one of its arguments is misspelt or selects no test', () => {
-  for (const wrong of ['unit/kv/laese.test.ts', 'zzzz', '--quik', '--nightly']) {
+  for (const wrong of [
+    'unit/kv/laese.test.ts',
+    'zzzz',
+    '--quik',
+    '--nightly',
+    '--test-name-pattern=zzzz',
+  ]) {
     assert.equal(runTests(FILE, wrong).status, 2, wrong);
   }
 });
@@ -23,7 +29,7 @@ test('the runner fails if one of its arguments is misspelt or selects no test', 
 test('the runner passes --test-name-pattern on, and prints only a summary to a pipe', () => {
   const { status, stdout } = runTests('--test-name-pattern', 'revok', FILE);
   assert.equal(status, 0);
-  assert.match(stdout, /^# tests \d+\n# suites \d+\n# pass 1\n/);
+  assert.match(stdout, /^(running for .*\n)*# tests \d+\n# suites \d+\n# pass 1\n/);
 });
 
 test('the runner fails if a quick test ends the process that it shares with others', (t) => {
