@@ -199,6 +199,11 @@ export class GrpcChannel implements Channel {
     const ping = (onEnd: (error: Error | null) => void): boolean => {
       const deadline = this.#timeouts.clock.now() + KEEPALIVE_TIMEOUT_MS;
       const timer = this.#timeouts.add({ deadline, onDeadline: () => onEnd(noAnswer()) });
+      // After a GOAWAY, Node.js would cancel the ping, and grpc-js would drop the remaining calls.
+      if (session.closed && !session.destroyed) {
+        session.once('close', () => this.#timeouts.delete(timer));
+        return true;
+      }
       return sendPing((error) => {
         this.#timeouts.delete(timer);
         onEnd(error);

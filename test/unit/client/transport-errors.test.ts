@@ -1,9 +1,10 @@
 // The client recognizes some failures by a text of Node.js or grpc-js. These tests provoke them.
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { constants, createServer, type ServerHttp2Stream } from 'node:http2';
+import http2, { constants, createServer, type ServerHttp2Stream } from 'node:http2';
 import { type AddressInfo, createServer as createTcpServer, type Server } from 'node:net';
 import { test, type TestContext } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import * as grpc from '@grpc/grpc-js';
 import { toClientError } from '../../../src/client/errors.js';
 import { GrpcChannel } from '../../../src/client/grpc-channel.js';
@@ -96,4 +97,19 @@ test('explains a server of grpc-js that lacks the services of etcd', async (t) =
     createTcpServer((socket) => injector.injectConnection(socket)),
   );
   await assert.rejects(client.put('k', 'v'), /does not serve etcdserverpb\.KV/);
+});
+
+test('a write survives a keepalive ping that becomes due after a GOAWAY', async (t) => {
+  const server = createServer();
+  const connect = t.mock.method(http2, 'connect');
+  const setTimer = t.mock.method(globalThis, 'setTimeout');
+  const answered = assert.rejects((await connectTo(t, server)).put('k', 'v'), /arrived/);
+  const [stream] = (await once(server, 'stream')) as [ServerHttp2Stream];
+  stream.resume().session?.goaway();
+  await once(connect.mock.calls[0]!.result!, 'goaway');
+  const keepalive = setTimer.mock.calls.find(({ arguments: [, ms] }) => ms === 5_500);
+  keepalive!.arguments[0]();
+  await sleep(20);
+  stream.respond({ 'grpc-status': 3, 'grpc-message': 'arrived' }, { endStream: true });
+  await answered;
 });
