@@ -66,7 +66,7 @@ spec:
           labelSelector:
             matchLabels: { app: api }
           matchLabelKeys: [pod-template-hash]
-      # This must cover preStop, your longest work, and 30 s for the member to hand over and stop.
+      # This covers preStop, 20 s of work, and 30 s for the member to stop. Raise it for more work.
       terminationGracePeriodSeconds: 90
       automountServiceAccountToken: false
       securityContext:

@@ -1,6 +1,6 @@
 import { randomInt } from 'node:crypto';
 import * as grpc from '@grpc/grpc-js';
-import { MAX_TIMER_MS, SystemClock, withoutPauses } from '../lib/clock.js';
+import { SystemClock, withoutPauses } from '../lib/clock.js';
 import { Deadlines } from '../lib/deadlines.js';
 import { isResolving } from '../lib/names.js';
 import { onAbort } from '../lib/on-abort.js';
@@ -37,6 +37,8 @@ import { createTlsSource, type TlsOptions } from './tls-options.js';
  */
 const KEEPALIVE_TIME_MS = 5_500;
 const KEEPALIVE_TIMEOUT_MS = 3_000;
+/** A stopping member cannot be pinged. By default, it has this long to complete its calls. */
+const STOPPING_TIMEOUT_MS = 10_000;
 /**
  * The timeout of the call that `#connectionError` makes to find out why connecting failed. That
  * call returns immediately unless this process is stalled.
@@ -66,8 +68,8 @@ const CHANNEL_OPTIONS: grpc.ClientOptions = {
   'grpc.use_local_subchannel_pool': 1,
   // Detects dead connections while calls or streams wait for a response.
   'grpc.keepalive_time_ms': KEEPALIVE_TIME_MS,
-  // `#adaptSession` enforces KEEPALIVE_TIMEOUT_MS.
-  'grpc.keepalive_timeout_ms': MAX_TIMER_MS,
+  // `#adaptSession` enforces KEEPALIVE_TIMEOUT_MS, unless grpc-js has reconnected during a call.
+  'grpc.keepalive_timeout_ms': 60_000,
 };
 
 /** A gRPC connection to one endpoint. Connects at the first call. */
@@ -197,7 +199,8 @@ export class GrpcChannel implements Channel {
     // The timer of grpc-js counts a pause of this process, and fires before the answer is read.
     const sendPing = session.ping.bind(session);
     const ping = (onEnd: (error: Error | null) => void): boolean => {
-      const deadline = this.#timeouts.clock.now() + KEEPALIVE_TIMEOUT_MS;
+      const timeoutMs = session.closed ? STOPPING_TIMEOUT_MS : KEEPALIVE_TIMEOUT_MS;
+      const deadline = this.#timeouts.clock.now() + timeoutMs;
       const timer = this.#timeouts.add({ deadline, onDeadline: () => onEnd(noAnswer()) });
       // After a GOAWAY, Node.js would cancel the ping, and grpc-js would drop the remaining calls.
       if (session.closed && !session.destroyed) {

@@ -143,6 +143,7 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
       if (this.#revision === 0 || !hasReason(thrown, 'AUTH_FAILED')) throw thrown;
       context.reportRetry(asError(thrown));
       this.#incoming = new Content();
+      this.#mayBeReplaced = true;
     };
     this.#following = runUntil(context, [this.signal], (operation) =>
       retry(operation, REFUSAL_BACKOFF, () => this.#follow(operation), onFailure),

@@ -134,8 +134,15 @@ export class ReconfigurationQueue {
   async #decideNext(request: ChangeRequest, term: number): Promise<ChangeAnswer | null> {
     const { consensus, clock } = this.context;
     let emptyIndex: number | null = null;
-    const hasSuccessor = !this.#takesOwnVote(request.change) || (await this.#canOthersLead());
+    let hasSuccessor = true;
+    /** The index of the configuration for which `hasSuccessor` was determined. */
+    let askedAt = -1;
     while (!consensus.isStopped && consensus.isLeader && consensus.term === term) {
+      if (this.#takesOwnVote(request.change) && askedAt !== consensus.log.configurationIndex) {
+        askedAt = consensus.log.configurationIndex;
+        hasSuccessor = await this.#canOthersLead();
+        continue;
+      }
       if (this.canAppend && !this.isMovingVotes()) {
         const answer = this.#attempt(request, emptyIndex, hasSuccessor);
         if (answer) return answer;

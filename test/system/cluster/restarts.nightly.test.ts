@@ -3,5 +3,5 @@ import { missing } from '../../support/programs.js';
 import { assertInvisibleRestarts } from './restarts.js';
 
 test('no client notices 100 graceful restarts', { skip: missing('go') }, (t) =>
-  assertInvisibleRestarts(t, 100, true),
+  assertInvisibleRestarts(t, 100),
 );

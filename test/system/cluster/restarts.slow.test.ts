@@ -18,7 +18,7 @@ const answers = (member: MemberProcess, path: string, status: number) =>
     async () => (await member.probe(path)).status === status,
   );
 
-test('no client notices graceful restarts', options, (t) => assertInvisibleRestarts(t, 4, false));
+test('no client notices graceful restarts', options, (t) => assertInvisibleRestarts(t, 4));
 
 test(
   'a voter may not stop or be removed while the others cannot reach each other',

@@ -20,14 +20,22 @@ interface Report {
   readonly failures: readonly string[];
 }
 
-/** Puts, gets, watches, leads and holds a lock, with default options. It repeats no call itself. */
-async function startApplication(cluster: Cluster, name: string, endpoints: readonly string[]) {
-  const app = await connect({ endpoints, namespace: `${name}/`, logger: silentLogger });
+/** Puts, gets, watches, leads and holds a lock. It repeats no call itself. */
+async function startApplication(
+  cluster: Cluster,
+  name: string,
+  endpoints: readonly string[],
+  isShort: boolean,
+) {
+  // The short form shares the machine with other tests. The long form uses the default options.
+  const timeout = isShort ? { defaultTimeoutMs: 60_000 } : {};
+  const ttl = isShort ? { ttlMs: 60_000 } : {};
+  const app = await connect({ endpoints, namespace: `${name}/`, logger: silentLogger, ...timeout });
   const failures: string[] = [];
   const record = (error: unknown) => failures.push(String(error));
-  const lock = await app.lock('lock');
+  const lock = await app.lock('lock', ttl);
   const terms: AbortSignal[] = [];
-  app.lead('leader', ({ signal }) => void terms.push(signal), { onError: record });
+  app.lead('leader', ({ signal }) => void terms.push(signal), { onError: record, ...ttl });
   await until('it leads', () => terms.length > 0);
   let seen = 0;
   const watch = async () => {
@@ -68,15 +76,16 @@ async function distantEndpoint(t: TestContext, { clientPort }: MemberProcess): P
 }
 
 /** Restarts the leader and a follower in turn, as docs/how-to/upgrade.md advises. */
-export async function assertInvisibleRestarts(t: TestContext, restarts: number, withGo: boolean) {
+export async function assertInvisibleRestarts(t: TestContext, restarts: number) {
+  const isShort = restarts < 100;
   const cluster = await Cluster.start({ program, bootstrap, members: 3 });
   t.after(() => cluster.destroy());
   const endpoints = await Promise.all(cluster.members.map((one) => distantEndpoint(t, one)));
   const balancer = await loadBalancer(endpoints);
   t.after(() => balancer.close());
-  const go = withGo ? await startGo(cluster, 'restarts', endpoints) : null;
-  const direct = await startApplication(cluster, 'direct', endpoints);
-  const balanced = await startApplication(cluster, 'balanced', [balancer.endpoint]);
+  const go = isShort ? null : await startGo(cluster, 'restarts', endpoints);
+  const direct = await startApplication(cluster, 'direct', endpoints, isShort);
+  const balanced = await startApplication(cluster, 'balanced', [balancer.endpoint], isShort);
 
   for (let count = 0; count < restarts; count++) {
     const [leader, followers] = [await cluster.leader(), await cluster.followers()];

@@ -418,7 +418,10 @@ test('an open mirror outlasts a wrong password, but a new mirror or watch fails'
   await using stage = await Stage.open();
   const { store, channel, coordinator, log } = stage;
   await store.client.put('old', '');
+  await store.client.put('kept', '');
   const map = await coordinator.mirror('');
+  const changed: string[] = [];
+  map.onChange(({ key }) => void changed.push(key));
   const refusal = new ChannelError(Status.INVALID_ARGUMENT, EtcdError.authFailed);
   channel.token += '+';
   channel.intercept = (method) => (method === 'Authenticate' ? refusal : undefined);
@@ -431,7 +434,9 @@ test('an open mirror outlasts a wrong password, but a new mirror or watch fails'
   await store.client.put('new', '');
   channel.intercept = () => undefined;
   await stage.until('the map is fresh', () => !map.isStale);
-  assert.deepEqual([...map.keys()], ['new']);
+  assert.deepEqual([...map.keys()], ['kept', 'new']);
+  // The store may have been replaced meanwhile, so an equal revision proves nothing.
+  assert.deepEqual(changed.sort(), ['kept', 'new', 'old']);
   assert.equal(log.with('still waiting for the cluster')[0]?.err?.message, EtcdError.authFailed);
 });
 
