@@ -120,7 +120,6 @@ async function openSite(startup: Startup, signal: AbortSignal): Promise<Site<Ser
     bufferScale: heapLimits().bufferScale,
   });
   resources.add(() => directory.close());
-  await keepEtcdOut(dataDir);
   await removeDownload(dataDir);
   const { disk } = directory;
   const mayRestore = restoreFrom === null ? backups !== null : restoreFrom !== NO_RESTORE;
@@ -130,6 +129,9 @@ async function openSite(startup: Startup, signal: AbortSignal): Promise<Site<Ser
     disk,
     peerURLs: toUrls(config.initialAdvertisePeerUrls).sort(),
     restorer: () => (mayRestore ? new RestoreSource(source) : null),
-    prepare: (identity, hasData) => prepareMember(startup, directory, identity, hasData),
+    async prepare(identity, hasData) {
+      await keepEtcdOut(dataDir);
+      return prepareMember(startup, directory, identity, hasData);
+    },
   };
 }
