@@ -5,7 +5,8 @@
 #   kubectl apply --filename examples/kubernetes/api.yaml
 #
 # The data exists only in the pods. It is lost if they all stop before a replacement has joined, for
-# example if you scale to zero. See "Where the data lives" in docs/how-to/embedding.md.
+# example if you scale to zero. If two of three pods are lost at once, the third needs
+# `raftkv repair`. See docs/how-to/embedding.md.
 
 # For the users of the application.
 apiVersion: v1

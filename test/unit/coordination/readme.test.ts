@@ -28,11 +28,13 @@ test('the example of the README goes through a deploy, a crash, an outage and a 
     const process = Object.assign(new EventEmitter(), { env: { PEER_SECRET } });
     await runInNewContext(`(async () => {${code}})()`, {
       process,
+      AbortController,
       // Checks the options. The replicas share a member in memory, whose time the test controls.
-      startNode(options: NodeOptions) {
+      startNode({ signal, ...options }: NodeOptions) {
         nodeConfig(toSharedOptions(options));
         const { coordinator } = joined;
-        return { ready() {}, coordinator: () => coordinator, close: () => coordinator.close() };
+        signal?.addEventListener('abort', () => void coordinator.close());
+        return { ready() {}, coordinator: () => coordinator };
       },
       // Like most such code, it ignores its signal.
       async sendInvoices({ tick, attempt }: JobRun) {
