@@ -50,6 +50,10 @@ export class Program {
     );
   }
 
+  get wasEndedBySignal(): boolean {
+    return this.#child.signalCode !== null;
+  }
+
   /** Passes on a signal that raftkv has received, unless the terminal has already done so. */
   forward(signal: NodeJS.Signals): void {
     // On Windows, all signals come from the terminal.

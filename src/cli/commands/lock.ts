@@ -111,7 +111,9 @@ export const lock = defineCommand({
         // A command that ends by itself may leave a service behind on purpose.
         const waitFor = async (started: Program) => {
           const exitCode = await started.exited;
-          return interrupted.aborted || lost.aborted ? started.waitForAll() : exitCode;
+          // A signal to the process group can end the command before this process receives it.
+          const isSignalled = interrupted.aborted || started.wasEndedBySignal;
+          return isSignalled || lost.aborted ? started.waitForAll() : exitCode;
         };
         // Remove the listener before the lock is released, because a release also aborts `lost`.
         const exitCode = await waitFor(program).finally(stopListening);

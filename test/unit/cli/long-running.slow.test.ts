@@ -208,6 +208,15 @@ test('lock does not wait for a service that its command leaves behind', { skip }
   assert.deepEqual(await keysBelow('service/'), []);
 });
 
+test('lock waits for the children of a command that a signal has ended', { skip }, async () => {
+  const { line, finish } = worker();
+  const holder = start(['lock', 'killed', '--', 'sh', '-c', `${line} >/dev/null 2>&1 & kill $$`]);
+  await holder.said(/waiting for/);
+  assert.equal((await keysBelow('killed/')).length, 1);
+  finish();
+  assert.equal(await holder.ended, 143);
+});
+
 test('the command of lock reads from stdin and from /dev/tty', withTerminal, async () => {
   const script = 'echo ready; read a; read b </dev/tty; echo "$a and $b"';
   const terminal = inTerminal(`${RAFTKV} lock tty sh -c '${script}' | cat`);
