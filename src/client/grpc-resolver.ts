@@ -82,7 +82,10 @@ class NameResolver implements experimental.Resolver {
       host,
       port,
       get signal() {
-        return newSignal?.();
+        // grpc-js can dial after it was closed, and Node.js would ignore the aborted signal.
+        const socketSignal = newSignal?.();
+        socketSignal?.throwIfAborted();
+        return socketSignal;
       },
     });
     return resolveHost(host, signal).then(

@@ -2,8 +2,9 @@ import assert from 'node:assert/strict';
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { getEventListeners, once } from 'node:events';
 import { createServer as createHttp2Server } from 'node:http2';
-import { type AddressInfo, createServer, type Socket } from 'node:net';
+import net, { type AddressInfo, createServer, type Socket } from 'node:net';
 import { test } from 'node:test';
+import { setImmediate } from 'node:timers/promises';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { GrpcChannel } from '../../../src/client/grpc-channel.js';
@@ -127,4 +128,15 @@ test('a stream knows how much of a large message has yet to arrive', async (t) =
   t.after(() => channel.close());
   const stream = channel.stream(call, listener);
   await until('the first byte has arrived', () => stream.missingBytes?.() === 99);
+});
+
+test('a dial that was due when the channel closed opens no connection', async (t) => {
+  const connect = t.mock.method(net, 'connect');
+  const channel = new GrpcChannel('127.0.0.1:1');
+  await assert.rejects(channel.ready(60_000));
+  channel.close();
+  await setImmediate();
+  // Node.js would connect in spite of the aborted signal, and nobody would close the socket.
+  const [address] = connect.mock.calls[0]!.arguments;
+  assert.throws(() => net.connect(address).on('error', () => undefined), { name: 'AbortError' });
 });
