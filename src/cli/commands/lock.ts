@@ -1,3 +1,4 @@
+import { setImmediate } from 'node:timers/promises';
 import type { ClusterClient } from '../../client/cluster-client.js';
 import type { Coordinator } from '../../coordination/index.js';
 import { candidateKeys, readOldest } from '../../coordination/recipes/own-keys.js';
@@ -112,6 +113,7 @@ export const lock = defineCommand({
         const waitFor = async (started: Program) => {
           const exitCode = await started.exited;
           // A signal to the process group can end the command before this process receives it.
+          await setImmediate();
           const isSignalled = interrupted.aborted || started.wasEndedBySignal;
           return isSignalled || lost.aborted ? started.waitForAll() : exitCode;
         };
