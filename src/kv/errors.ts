@@ -100,18 +100,6 @@ export function notCapable(problem: string): KvError {
 }
 
 /**
- * A record in the store is damaged or missing. The data must be replaced by a copy from another
- * member.
- */
-export class DamagedStoreError extends RaftkvError {
-  readonly code = 'KV_DAMAGED_STORE';
-
-  constructor(table: string, key: string, problem: string) {
-    super(`table ${table}, key ${key}: ${problem}; see docs/how-to/runbooks.md, "Damaged data"`);
-  }
-}
-
-/**
  * If `error` means that the request was rejected, returns the KvError to send to the client. If
  * `error` means that the member itself has failed, returns null.
  */

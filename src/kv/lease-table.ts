@@ -7,9 +7,9 @@ import {
   StringSet,
 } from '../lib/seeded-map.js';
 import type { CheckedKeys } from './auth/checked-keys.js';
-import { DamagedStoreError, KvError, leaseNotFound } from './errors.js';
+import { KvError, leaseNotFound } from './errors.js';
 import type { KeyString } from './key.js';
-import type { KvWrite } from './ports.js';
+import { DamagedStoreError, type KvWrite } from './ports.js';
 import type { StepBudget, Steps } from './steps.js';
 
 /**

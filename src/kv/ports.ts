@@ -1,3 +1,5 @@
+import { RaftkvError } from '../lib/errors.js';
+
 /**
  * A position in the history of the key space. `main` is the revision as etcd defines it, and `sub`
  * orders the changes within that revision.
@@ -53,4 +55,16 @@ export interface KvStore {
    * began. Throws at the end of the scan if records are missing or outdated.
    */
   scan(table: Table): AsyncIterable<readonly (readonly [Buffer, Buffer])[]>;
+}
+
+/**
+ * A record in the store is damaged or missing. The data must be replaced by a copy from another
+ * member.
+ */
+export class DamagedStoreError extends RaftkvError {
+  readonly code = 'KV_DAMAGED_STORE';
+
+  constructor(table: string, key: string, problem: string) {
+    super(`table ${table}, key ${key}: ${problem}; see docs/how-to/runbooks.md, "Damaged data"`);
+  }
 }

@@ -1,6 +1,5 @@
 import { groupBy } from '../lib/group-by.js';
-import { DamagedStoreError } from './errors.js';
-import type { KvStore, KvWrite, Revision } from './ports.js';
+import { DamagedStoreError, type KvStore, type KvWrite, type Revision } from './ports.js';
 
 /*
  * The table `revision` groups consecutive changes into chunks, because LevelDB's cost depends much

@@ -1,8 +1,7 @@
 import { asError } from '../lib/errors.js';
 import { EMPTY } from '../rpc/message.js';
-import { DamagedStoreError } from './errors.js';
 import type { KeyString } from './key.js';
-import type { KvWrite, Revision } from './ports.js';
+import { DamagedStoreError, type KvWrite, type Revision } from './ports.js';
 import { RevisionCache } from './revision-cache.js';
 import { REVISION_BYTES, type RevisionChunks, type StoredChange } from './revision-chunks.js';
 import { encodeKeyValue } from './wire/key-value.js';

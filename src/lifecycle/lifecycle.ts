@@ -5,9 +5,8 @@ import { onAbort } from '../lib/on-abort.js';
 import { Resources } from '../lib/resources.js';
 import { MemberError } from '../member/errors.js';
 import { Member } from '../member/member.js';
-import { isDamage } from '../member/member-disk.js';
 import { RestartForRepair } from '../member/repair.js';
-import { LogElsewhereError } from '../storage/errors.js';
+import { isDamage, LogElsewhereError, retryIfDamaged } from '../storage/errors.js';
 import { assertNoData, readMemberMarker } from '../storage/member-store.js';
 import {
   AbandonedClusterError,
@@ -147,27 +146,28 @@ export class Lifecycle<Served> {
   /** Moves from state to state until a member runs. */
   async #run(state: State<Served>, signal: AbortSignal): Promise<void> {
     const { logger, waiting } = this.ports;
-    let hasFoundDamage = false;
-    while (state.name !== 'failed') {
-      if (state.name === 'running') return;
+    const advance = async (): Promise<State<Served>> => {
       try {
-        signal.throwIfAborted();
-        state = await this.#step(state, signal);
+        while (state.name !== 'running' && state.name !== 'failed') {
+          signal.throwIfAborted();
+          state = await this.#step(state, signal);
+        }
+        return state;
       } catch (error) {
         await this.#resources.close().catch((thrown: unknown) => {
           logger.error({ err: asError(thrown) }, 'failed to clean up after a failed start');
         });
-        if (state.name === 'unusable') {
-          state = { name: 'failed', error };
-        } else if (isDamage(error) && !hasFoundDamage) {
-          // Damage counts only if it is found twice; see DamageError.
-          hasFoundDamage = true;
-          logger.warn({ reason: error.message }, 'failed to load the data, trying once more');
-          state = state.name === 'opening' ? state : { name: 'opening', repair: null };
-        } else {
-          state = this.#stateAfter(error, 'starting');
-        }
+        if (state.name === 'unusable') return { name: 'failed', error };
+        // A second attempt opens the data again, but does not repeat a completed repair.
+        if (state.name !== 'opening') state = { name: 'opening', repair: null };
+        throw error;
       }
+    };
+    while (state.name !== 'failed') {
+      if (state.name === 'running') return;
+      state = await retryIfDamaged(advance, logger).catch((error: unknown) =>
+        this.#stateAfter(error, 'starting'),
+      );
     }
     await waiting.closeProbes();
     throw state.error;

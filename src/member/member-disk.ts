@@ -1,6 +1,5 @@
 import { completeRestore } from '../backup/format/uploaded.js';
 import { type Backup, backupChunks } from '../backup/format/writer.js';
-import { DamagedStoreError } from '../kv/errors.js';
 import { emptyStateAt, loadState, stateWrite } from '../kv/load.js';
 import type { KvStore } from '../kv/ports.js';
 import { KvStateMachine, type KvStateMachineOptions } from '../kv/state-machine.js';
@@ -13,7 +12,13 @@ import type { Configuration, LogIndex, SnapshotMarker } from '../raft/messages.j
 import { voterSets } from '../raft/node.js';
 import type { IncomingSnapshot, Loaded, OutgoingSnapshot } from '../raft/ports.js';
 import { damageFile, type Disk, kvDatabase } from '../storage/disk.js';
-import { DamageError, OtherMemberError, SnapshotStreamError } from '../storage/errors.js';
+import {
+  DamageError,
+  isDamage,
+  OtherMemberError,
+  retryIfDamaged,
+  SnapshotStreamError,
+} from '../storage/errors.js';
 import { KvStoreOnDisk, type KvView } from '../storage/kv-store.js';
 import { createMemberStore, readMemberMarker } from '../storage/member-store.js';
 import { RaftStoreOnDisk } from '../storage/raft-store.js';
@@ -154,10 +159,6 @@ async function checkPosition(store: KvStore, { index, term }: SnapshotMarker): P
   throw new SnapshotStreamError(`${found}, but its marker names entry ${index} of term ${term}`);
 }
 
-export function isDamage(error: unknown): error is DamageError | DamagedStoreError {
-  return error instanceof DamageError || error instanceof DamagedStoreError;
-}
-
 /**
  * The state machine with its database. A snapshot replaces both when the member joins, lags behind
  * or has damaged data. The snapshot is written to a new database, which is called the next
@@ -260,14 +261,9 @@ export class KeySpace {
         const location = this.disk.describeLocation(this.#database);
         throw new DamageError(location, 'damage was found in an earlier run', found);
       }
-      const kv = await this.#load().catch(async (error: unknown) => {
-        if (!isDamage(error)) throw error;
-        // Damage counts only if it is found twice. The lifecycle applies this rule to a start that
-        // fails, but a member with peers starts in spite of a damaged key space.
-        this.logger.warn({ reason: error.message }, 'failed to load the data, trying once more');
-        await this.close();
-        return this.#load();
-      });
+      // The lifecycle repeats only a start that fails, and a member with peers starts in spite of a
+      // damaged key space.
+      const kv = await retryIfDamaged(() => this.close().then(() => this.#load()), this.logger);
       const lacksMembers = kv.members().length === 0 && marker.configuration.voters.length > 0;
       if (kv.appliedIndex < marker.index || lacksMembers) {
         throw new DamageError(

@@ -1,11 +1,10 @@
+import { DamagedStoreError } from '../kv/ports.js';
 import { RaftkvError } from '../lib/errors.js';
+import type { Logger } from '../lib/logger.js';
 
 /**
  * Data on disk are damaged or missing. The member must not start, because it may have lost votes
- * and acknowledged entries.
- *
- * After one failed system call, LevelDB can report that files or records are missing, although they
- * are intact. So code that opens a database must find damage twice before it gives up the data.
+ * and acknowledged entries. Code that would give up such data must use `retryIfDamaged`.
  */
 export class DamageError extends RaftkvError {
   readonly code: string = 'STORAGE_DAMAGE';
@@ -18,6 +17,24 @@ export class DamageError extends RaftkvError {
     options?: ErrorOptions,
   ) {
     super(`${path}: ${found}; ${remedy}`, options);
+  }
+}
+
+export function isDamage(error: unknown): error is DamageError | DamagedStoreError {
+  return error instanceof DamageError || error instanceof DamagedStoreError;
+}
+
+/**
+ * Calls `load` a second time if it finds damage, because damage counts only if it is found twice.
+ * After one failed system call, LevelDB can report that intact files or records are missing.
+ */
+export async function retryIfDamaged<T>(load: () => Promise<T>, logger?: Logger): Promise<T> {
+  try {
+    return await load();
+  } catch (error) {
+    if (!isDamage(error)) throw error;
+    logger?.warn({ reason: error.message }, 'failed to load the data, trying once more');
+    return load();
   }
 }
 

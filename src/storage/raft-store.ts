@@ -23,7 +23,13 @@ import {
   type RaftDatabase,
   type UnreadableEnd,
 } from './disk.js';
-import { DamageError, earlierFormat, LogElsewhereError, UnreadableError } from './errors.js';
+import {
+  DamageError,
+  earlierFormat,
+  LogElsewhereError,
+  retryIfDamaged,
+  UnreadableError,
+} from './errors.js';
 import { findValues } from './leveldb/write-ahead-log.js';
 import { RaftChunks } from './raft-chunks.js';
 
@@ -166,14 +172,12 @@ export class RaftStoreOnDisk implements RaftStore {
   /** Whether there is a readable log that has changed since its creation. */
   static async isUsed(disk: Disk): Promise<boolean> {
     if (await disk.exists(otherRaftDatabase(FIRST_RAFT_DATABASE))) return true;
-    const openUnlessDamaged = () =>
-      disk.open(FIRST_RAFT_DATABASE, { create: false }).catch((error: unknown) => {
-        // An interrupted creation leaves a damaged database. Other errors prove nothing.
-        if (error instanceof DamageError && !(error instanceof UnreadableError)) return null;
-        throw error;
-      });
-    // Damage counts only if it is found twice; see DamageError.
-    const database = (await openUnlessDamaged()) ?? (await openUnlessDamaged());
+    const open = () => disk.open(FIRST_RAFT_DATABASE, { create: false });
+    const database = await retryIfDamaged(open).catch((error: unknown) => {
+      // An interrupted creation leaves a damaged database. Other errors prove nothing.
+      if (error instanceof DamageError && !(error instanceof UnreadableError)) return null;
+      throw error;
+    });
     try {
       const record = database?.get(STATE_KEY);
       return record !== undefined && decodeState(record)?.writes !== 0;

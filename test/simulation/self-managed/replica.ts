@@ -8,11 +8,11 @@ import { type DataFolders, SEEN_CLUSTER_FILE } from '../../../src/lifecycle/set-
 import { isEstablished, NO_ANSWER } from '../../../src/lifecycle/survey.js';
 import { MemberError } from '../../../src/member/errors.js';
 import type { Member } from '../../../src/member/member.js';
-import { isDamage, openMemberDisk } from '../../../src/member/member-disk.js';
+import { openMemberDisk } from '../../../src/member/member-disk.js';
 import { defaultMemberOptions, type MemberOptions } from '../../../src/member/options.js';
 import { ProtocolText } from '../../../src/rpc/status.js';
 import type { Disk } from '../../../src/storage/disk.js';
-import { OtherMemberError } from '../../../src/storage/errors.js';
+import { isDamage, OtherMemberError } from '../../../src/storage/errors.js';
 import { SET_ASIDE } from '../../../src/storage/files.js';
 import { readMemberMarker } from '../../../src/storage/member-store.js';
 import { CHECKPOINT_FILE } from '../../../src/storage/raft-store.js';

@@ -98,8 +98,11 @@ test('does not take a log that it fails to open for an unused one', async (t) =>
   const { disk, ...running } = await memberWith(t, 6);
   await running.close();
   await writeMemberMarker(disk, { ...IDS, created: false });
-  failOpen(t, disk, 0);
+  const failing = t.mock.method(disk, 'open', (name: string) =>
+    Promise.reject(new UnreadableError(name, new Error('EIO'))),
+  );
   await assert.rejects(open(disk), /EIO/);
+  failing.mock.restore();
   await assert.rejects(open(disk), /contains data/);
 });
 
