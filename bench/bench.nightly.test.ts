@@ -6,6 +6,7 @@ import { measureFullLoad } from './full-load.js';
 import { measureKeys } from './keys.js';
 import { always, median, repeat, send, WORKLOADS } from './load.js';
 import { renderResults } from './report.js';
+import { runRounds } from './rounds.js';
 
 const raftkv = (name = 'raftkv') => new Contestant(name, { program: 'raftkv' });
 
@@ -38,6 +39,29 @@ test('the table shows medians, and ratios within each round', () => {
   for (const value of [10, 40, 20, 30]) first.report('row', value);
   for (const value of [10, 10, 10, 10]) second.report('row', value);
   assert.match(renderResults([first, second]), /row │ 25 \(10-40\) │ 10 +│ 2.5 \(1-4\)/);
+});
+
+test('rounds on a busy host are left out, unless no round was quiet', async () => {
+  const measure = async (withheldPercents: number[]) => {
+    const contestant = raftkv();
+    const ticks = { used: 0, withheld: 0 };
+    const runRound = async (round: number) => {
+      ticks.used += 100 - withheldPercents[round]!;
+      ticks.withheld += withheldPercents[round]!;
+      contestant.report('row', round);
+    };
+    const readTicks = () => [ticks.used, ticks.withheld];
+    const caption = await runRounds(withheldPercents.length, [contestant], runRound, readTicks);
+    return [contestant.rows.get('row'), caption];
+  };
+  assert.deepEqual(await measure([0, 3, 2]), [
+    [0, 2],
+    'Medians of 2 quiet round(s). CPU time withheld: 0 %, 3 % (busy), 2 %.',
+  ]);
+  assert.deepEqual(await measure([9, 3]), [
+    [0, 1],
+    'Medians of 2 BUSY round(s). CPU time withheld: 9 % (busy), 3 % (busy).',
+  ]);
 });
 
 test('the measurements report a figure for each row', async () => {

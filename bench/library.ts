@@ -9,6 +9,7 @@ import { freePort } from '../test/system/cluster/ports.js';
 import { Running } from '../test/unit/cli/processes.js';
 import { Contestant, startCluster } from './contestants.js';
 import { summarize } from './report.js';
+import { type Rows, runRounds } from './rounds.js';
 import { chooseBuilds } from './tasks.js';
 
 const REDIS_PACKAGES = ['ioredis@6.2.0', 'redlock@4.2.0'];
@@ -31,7 +32,7 @@ type Cleanups = (() => unknown)[];
 /** A process of library-user.js. */
 class Application {
   /** For each column, the value of each round. */
-  readonly results = new Map(LOADS.map(({ column }) => [column, [] as number[]]));
+  readonly rows: Rows = new Map();
 
   constructor(private readonly child: ChildProcess) {}
 
@@ -75,23 +76,23 @@ export async function measureLibraries(
       applications.set(name, application);
     }
     const inTurn = [...applications.values()];
-    for (let round = -WARM_UP_ROUNDS; round < rounds; round++) {
-      console.error(round < 0 ? 'warming up' : `round ${round + 1} of ${rounds}`);
+    const runRound = async (): Promise<void> => {
       inTurn.reverse();
       for (const load of LOADS) {
         for (const application of inTurn) {
-          const value = await application.measure(load, turnMs);
-          if (round >= 0) application.results.get(load.column)!.push(value);
+          application.rows.set(load.column, [await application.measure(load, turnMs)]);
         }
       }
-    }
+    };
+    for (let round = 0; round < WARM_UP_ROUNDS; round++) await runRound();
+    const caption = await runRounds(rounds, inTurn, runRound);
+    return `Node.js ${process.versions.node}, ${availableParallelism()} cores, load ${loadBefore}.
+One server each, every write synced. ${caption}
+Times are means with one call at a time, and rates are with ${CONCURRENCY} names at once.
+${render(applications)}`;
   } finally {
     for (const cleanup of cleanups.reverse()) await cleanup();
   }
-  return `Node.js ${process.versions.node}, ${availableParallelism()} cores, load ${loadBefore}.
-One server each, every write synced. Medians and ranges of ${rounds} round(s).
-Times are means with one call at a time, and rates are with ${CONCURRENCY} names at once.
-${render(applications)}`;
 }
 
 /** Returns the arguments of library-user.js for each row whose server is installed. */
@@ -144,10 +145,10 @@ function render(applications: ReadonlyMap<string, Application>): string {
     head: ['', ...LOADS.map(({ column }) => column)],
     style: { head: [], border: [], compact: true },
   });
-  for (const [name, { results }] of applications) {
-    table.push([name, ...Array.from(results.values(), (values) => summarize(values))]);
+  for (const [name, { rows }] of applications) {
+    table.push([name, ...Array.from(rows.values(), (values) => summarize(values))]);
   }
-  const cell = (row: string, column: string) => applications.get(row)?.results.get(column) ?? [];
+  const cell = (row: string, column: string) => applications.get(row)?.rows.get(column) ?? [];
   const ratio = (ours: number[], theirs: number[]) =>
     summarize(ours.map((value, round) => value / theirs[round]!));
   if (applications.has(EMBEDDED + BASELINE)) {

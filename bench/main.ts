@@ -4,19 +4,24 @@ import { availableParallelism, cpus, loadavg, tmpdir } from 'node:os';
 import { resolve } from 'node:path';
 import { parseArgs } from 'node:util';
 import { etcdRelease, isInstalled } from '../test/system/cluster/harness.js';
-import { Contestant, readProc, sum } from './contestants.js';
+import { Contestant } from './contestants.js';
 import { measureFullLoad } from './full-load.js';
 import { measureKeys } from './keys.js';
 import { measureLibraries } from './library.js';
 import { measureSpike } from './overload.js';
-import { drawPicture } from './picture.js';
+import { drawCurves, drawPicture } from './picture.js';
 import { renderResults } from './report.js';
+import { runRounds } from './rounds.js';
 import { measureSteady } from './steady.js';
 import { measureContention, measureDistance } from './tasks.js';
+
+/** From below the capacity of each program to far above it. */
+const SPIKE_RATES = '1000,2000,3000,4000,6000,9000';
 
 const USAGE = `npm run bench -- [options]
 
 Loads a cluster of three members on this machine and one of etcd, if it is installed, in turns, and prints a table.
+It leaves out each round in which the host withheld more than 2 % of the CPU time, unless no other round remains.
 
   --rounds N       rounds with new clusters, 7 minutes each (default 3)
   --quick          one round of short loads
@@ -32,8 +37,10 @@ Other loads:
     --secure         with TLS and users
     --rtt MS         a round trip between two members takes this much longer, as between zones
   --overload       spikes of requests at members with a CPU limit. The limit needs Linux and root
-    --spike CPU:N    thousandths of a core, and requests per second; may be repeated (default 250:3000, 100:2000)
+    --cpu N          the limit, in thousandths of a core (default 250)
+    --rates LIST     requests per second, one spike each (default ${SPIKE_RATES})
     --seconds N      length of each spike (default 15)
+    --picture FILE   the answered against the offered load, drawn as SVG
   --picture FILE   the steady load apart and on loopback, and three rows at full load, drawn as SVG
   --keys N         one member with this many keys, written in random order; one round by default
   --embedded       the memory of an application that is a member itself
@@ -57,7 +64,8 @@ const { values } = parseArgs({
     secure: { type: 'boolean', default: false },
     rtt: { type: 'string', default: '0' },
     overload: { type: 'boolean', default: false },
-    spike: { type: 'string', multiple: true, default: ['250:3000', '100:2000'] },
+    cpu: { type: 'string', default: '250' },
+    rates: { type: 'string', default: SPIKE_RATES },
     seconds: { type: 'string', default: '15' },
     picture: { type: 'string' },
     keys: { type: 'string' },
@@ -122,8 +130,9 @@ function chooseContestants(): Contestant[] {
 
 async function runRound(inTurn: readonly Contestant[]): Promise<void> {
   if (values.overload) {
-    for (const spike of values.spike) {
-      for (const one of inTurn) await measureSpike(one, spike, Number(values.seconds));
+    for (const rate of values.rates.split(',').map(Number)) {
+      const spike = { millicores: Number(values.cpu), rate, seconds: Number(values.seconds) };
+      for (const one of inTurn) await measureSpike(one, spike);
     }
   } else if (values.steady && values.baseline !== undefined) {
     // Two builds differ by less than the speed of a machine drifts in a minute, so they take turns.
@@ -142,25 +151,20 @@ async function runRound(inTurn: readonly Contestant[]): Promise<void> {
   }
 }
 
-/** The ticks of all cores in each state. The last state is the time that the host has withheld. */
-const coreTicks = () => readProc('stat').split(/\s+/).slice(1, 9).map(Number);
-
 const [loadBefore] = loadavg();
-const ticksBefore = coreTicks();
 const contestants = chooseContestants();
-for (let round = 0; round < rounds; round++) {
-  console.error(`round ${round + 1} of ${rounds}`);
-  await runRound(round % 2 === 0 ? contestants : contestants.toReversed());
-}
+const caption = await runRounds(rounds, contestants, (round) =>
+  runRound(round % 2 === 0 ? contestants : contestants.toReversed()),
+);
 
-const ticks = coreTicks().map((count, state) => count - ticksBefore[state]!);
-const caption =
-  `Members and client on ${availableParallelism()} cores. ` +
-  `Node.js ${process.versions.node}. Medians of ${rounds} round(s).`;
-console.log(`${caption}
+const machine =
+  `Members and client on ${availableParallelism()} cores. Node.js ${process.versions.node}.` +
+  (contestants.some(({ name }) => name === 'etcd') ? ` etcd ${etcdRelease()}.` : '');
+console.log(`${machine}
 ${cpus()[0]?.model}, data in ${tmpdir()}, load average before: ${loadBefore}
-CPU time withheld by the host: ${Math.round((100 * ticks[7]!) / sum(ticks))} %
+${caption}
 ${renderResults(contestants)}`);
 if (values.picture !== undefined) {
-  writeFileSync(values.picture, drawPicture(contestants, `${caption} etcd ${etcdRelease()}.`));
+  const draw = values.overload ? drawCurves : drawPicture;
+  writeFileSync(values.picture, draw(contestants, [machine, caption]));
 }

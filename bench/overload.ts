@@ -30,13 +30,16 @@ const RENEWAL = always(
   encode(methods.leaseKeepAlive.request, { ID: 1 }),
 );
 
-/**
- * Sends a spike of requests to a new cluster whose members have a CPU limit.
- *
- * @param spike the limit in thousandths of a core and the requests per second, such as `250:3000`
- */
-export async function measureSpike(contestant: Contestant, spike: string, seconds: number) {
-  const [millicores = NaN, rate = NaN] = spike.split(':').map(Number);
+interface Spike {
+  /** The CPU limit of each member, in thousandths of a core. */
+  readonly millicores: number;
+  /** Requests per second. */
+  readonly rate: number;
+  readonly seconds: number;
+}
+
+/** Sends a spike of requests to a new cluster whose members have a CPU limit. */
+export async function measureSpike(contestant: Contestant, { millicores, rate, seconds }: Spike) {
   await withClusters([contestant], async ([runner]) => {
     const { cluster } = runner!;
     const { clientPort } = await cluster.leader();

@@ -35,9 +35,18 @@ const LINE = 30;
 const BAR_X = 200;
 const BAR_WIDTH = 290;
 const BAR_HEIGHT = 11;
+const PLOT_X = 60;
+const PLOT_WIDTH = 510;
+const PLOT_HEIGHT = 220;
+
+/** The distance between two grid lines, in requests per second. */
+const GRID = 1000;
 
 /** An SVG image with the medians of all rounds. The longest bar of each row has the full width. */
-export function drawPicture(contestants: readonly Contestant[], caption: string): string {
+export function drawPicture(
+  contestants: readonly Contestant[],
+  caption: readonly string[],
+): string {
   const shapes: string[] = [];
   let y = MARGIN;
   for (const [title, rows] of Object.entries(SECTIONS)) {
@@ -49,12 +58,61 @@ export function drawPicture(contestants: readonly Contestant[], caption: string)
       y += LINE;
     }
   }
-  shapes.push(`<text x="${MARGIN}" y="${y + MARGIN}" font-size="11">${caption}</text>`);
-  const size = `width="${WIDTH}" height="${y + LINE}"`;
+  return toSvg(shapes, y, caption);
+}
+
+/** An SVG image of the answered against the offered load. A vertical bar spans all rounds. */
+export function drawCurves(contestants: readonly Contestant[], caption: readonly string[]): string {
+  const curves = contestants.map(({ rows }) =>
+    [...rows].flatMap(([row, values]) => {
+      const [, limit, rate] = /^(.+), (\d+)\/s: answered/.exec(row) ?? [];
+      return rate === undefined ? [] : [{ limit, rate: Number(rate), values }];
+    }),
+  );
+  const points = curves.flat();
+  const maxRate = Math.max(...points.map(({ rate }) => rate));
+  const maxValue = GRID * Math.ceil(Math.max(...points.flatMap(({ values }) => values)) / GRID);
+  const bottom = 2 * LINE + PLOT_HEIGHT;
+  const toX = (rate: number) => Math.round(PLOT_X + (PLOT_WIDTH * rate) / maxRate);
+  const toY = (value: number) => Math.round(bottom - (PLOT_HEIGHT * value) / maxValue);
+  const label = (x: number, y: number, anchor: string, text: string) =>
+    `<text x="${x}" y="${y}" text-anchor="${anchor}">${text}</text>`;
+
+  const title = `Requests answered in time per second (CPU per member: ${points[0]?.limit})`;
+  const shapes = [`<text x="${MARGIN}" y="${2 * MARGIN}" font-weight="bold">${title}</text>`];
+  for (let value = 0; value <= maxValue; value += GRID) {
+    shapes.push(`<path d="M${PLOT_X} ${toY(value)}h${PLOT_WIDTH}" stroke="#e4e7ea"/>`);
+    shapes.push(label(PLOT_X - 5, toY(value) + 4, 'end', formatNumber(value)));
+  }
+  for (const { rate } of curves[0]!) {
+    shapes.push(label(toX(rate), bottom + MARGIN, 'middle', formatNumber(rate)));
+  }
+  shapes.push(label(toX(maxRate / 2), bottom + LINE + 5, 'middle', 'requests sent per second'));
+  for (const [place, curve] of curves.entries()) {
+    const medians = curve.map(({ rate, values }) => `L${toX(rate)} ${toY(median(values))}`);
+    const ranges = curve.map(
+      ({ rate, values }) => `M${toX(rate)} ${toY(Math.min(...values))}V${toY(Math.max(...values))}`,
+    );
+    const path = [`M${toX(0)} ${toY(0)}`, ...medians, ...ranges].join('');
+    shapes.push(`<path d="${path}" fill="none" stroke="${COLORS[place]}" stroke-width="2"/>`);
+    const lastY = toY(median(curve.at(-1)!.values));
+    shapes.push(label(toX(maxRate) + 5, lastY, 'start', contestants[place]!.name));
+  }
+  return toSvg(shapes, bottom + LINE + MARGIN, caption);
+}
+
+/** Adds the lines of the caption at `y`, below the shapes. */
+function toSvg(shapes: readonly string[], y: number, caption: readonly string[]): string {
+  const lines = caption.map(
+    (text, line) =>
+      `<text x="${MARGIN}" y="${y + (line + 1) * MARGIN}" font-size="11">${text}</text>`,
+  );
+  const size = `width="${WIDTH}" height="${y + (caption.length + 1) * MARGIN}"`;
   return [
     `<svg xmlns="http://www.w3.org/2000/svg" ${size} font-family="sans-serif" font-size="13">`,
     `<rect ${size} fill="white"/>`,
     ...shapes,
+    ...lines,
     '</svg>\n',
   ].join('\n');
 }

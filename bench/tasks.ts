@@ -6,6 +6,7 @@ import { type Cluster, isInstalled } from '../test/system/cluster/harness.js';
 import { freePort } from '../test/system/cluster/ports.js';
 import { Contestant, type Runner, startCluster, withClusters } from './contestants.js';
 import { renderResults } from './report.js';
+import { runRounds } from './rounds.js';
 import { startGo } from './steady.js';
 
 /** A call that has not ended by then counts as failed. */
@@ -36,7 +37,7 @@ const startMember = (contestant: Contestant) => startCluster(contestant, 1);
 export async function measureContention(rounds: number, baseline?: string): Promise<string> {
   const builds = chooseBuilds(baseline);
   const contestants = [...builds.keys()];
-  await inRounds('contention', contestants, rounds, async ({ contestant, cluster }) => {
+  const caption = await inRounds(contestants, rounds, async ({ contestant, cluster }) => {
     for (const { task, calls, row } of CONTENTION) {
       const result = await runTask(builds.get(contestant)!, cluster.endpoints[0]!, task, calls);
       contestant.report(`${calls} ${row}, ms`, result.ms);
@@ -45,6 +46,7 @@ export async function measureContention(rounds: number, baseline?: string): Prom
     }
   });
   return `Contention in one process. A call that takes over ${LIMIT_MS / 1000} s counts as failed.
+${caption}
 ${renderResults(contestants)}`;
 }
 
@@ -57,7 +59,7 @@ export async function measureDistance(rounds: number, baseline?: string): Promis
   if (baseline === undefined && isInstalled('etcd') && !missing('etcdctl')) {
     contestants.push(new Contestant('etcdctl', { program: 'etcd' }));
   }
-  await inRounds('distance', contestants, rounds, async ({ contestant, cluster }) => {
+  const caption = await inRounds(contestants, rounds, async ({ contestant, cluster }) => {
     await fill(cluster);
     const endpoint = await startRelay(cluster);
     const tree = builds.get(contestant);
@@ -74,22 +76,21 @@ export async function measureDistance(rounds: number, baseline?: string): Promis
   return `${megabytes} MB at a round trip of ${ROUND_TRIP_MS} ms, on a new connection. \
 A dash is a failure.
 For list and mirror, etcdctl runs get --prefix. The target is at most 1.2 times its time.
+${caption}
 ${renderResults(contestants)}`;
 }
 
 /** Gives each contestant a new member in each round. */
-async function inRounds(
-  subject: string,
+function inRounds(
   contestants: readonly Contestant[],
   rounds: number,
   measure: (runner: Runner) => Promise<void>,
-): Promise<void> {
-  for (let round = 0; round < rounds; round++) {
-    console.error(`${subject}, round ${round + 1} of ${rounds}`);
+): Promise<string> {
+  return runRounds(rounds, contestants, async (round) => {
     for (const contestant of round % 2 === 0 ? contestants : contestants.toReversed()) {
       await withClusters([contestant], ([runner]) => measure(runner!), startMember);
     }
-  }
+  });
 }
 
 async function runTask(tree: string, endpoint: string, task: string, calls = 1) {
