@@ -25,7 +25,17 @@ jobs:
         with:
           fetch-depth: 0 # for the commits of the releases
           persist-credentials: false
-      # The oldest supported version. .ci/run installs the others with micromamba.
+      # .ci/run switches to these versions. The slow tests run with 24, as the image does.
+      - uses: actions/setup-node@v4
+        with: { node-version: 22, check-latest: true }
+      - run: echo "NODE_22=$(dirname "$(command -v node)")" >>"$GITHUB_ENV"
+      - uses: actions/setup-node@v4
+        with: { node-version: 24, check-latest: true }
+      - run: echo "NODE_24=$(dirname "$(command -v node)")" >>"$GITHUB_ENV"
+      - uses: actions/setup-node@v4
+        with: { node-version: 26, check-latest: true }
+      - run: echo "NODE_26=$(dirname "$(command -v node)")" >>"$GITHUB_ENV"
+      # The oldest supported version.
       - uses: actions/setup-node@v4
         with:
           node-version: 20
@@ -34,7 +44,6 @@ jobs:
         with:
           go-version-file: test/checkers/go/go.mod
           cache-dependency-path: test/checkers/go/go.sum
-      - uses: mamba-org/setup-micromamba@v2
       - name: Install the programs that slow tests use
         run: |
           sudo apt-get update
