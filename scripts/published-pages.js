@@ -36,6 +36,7 @@ function replacements() {
       ['First stop the cluster, ... in your project.', `Run \`${install}\` in your project.`],
       ['again with `npm start`', 'with `npx raftkv dev`'],
       ['](src/', `](${repository}/blob/v${version}/src/`],
+      ['](test/', `](${repository}/blob/v${version}/test/`],
     ],
     'SECURITY.md': [["raftkv's repository", `[$&](${repository}/security)`]],
     'docs/limitations.md': [[' There is no published package ... of the repository.', '']],
@@ -74,6 +75,7 @@ function replacements() {
     ],
     'config/kubernetes/static-pod.yaml': [['raftkv:1.0.0', image]],
     'examples/counter.ts': [['npm start', 'npx raftkv dev']],
+    'examples/plain-grpc.ts': [['npm start', 'npx raftkv dev']],
   };
 }
 

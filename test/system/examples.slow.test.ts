@@ -37,7 +37,7 @@ const EXPECTED: Readonly<Record<string, readonly RegExp[]>> = {
 /**
  * By test/system/cluster/clients.slow.test.ts, with a running cluster, and by the last test here.
  */
-const RUN_ELSEWHERE = ['counter.ts', 'service.ts'];
+const RUN_ELSEWHERE = ['counter.ts', 'plain-grpc.ts', 'service.ts'];
 
 test('every example has a test', () => {
   const examples = readdirSync(join(root, 'examples')).filter((file) => file.endsWith('.ts'));

@@ -62,6 +62,17 @@ test('the commands of the README work', options, async (t) => {
   }
 });
 
+test('the example with plain grpc-js reads what it has put', options, async (t) => {
+  const example = new Running(
+    ['--import', 'tsx', join(root, 'examples/plain-grpc.ts')],
+    { RAFTKV_ENDPOINTS: cluster.endpoints.join() },
+    { program: [process.execPath] },
+  );
+  t.after(() => example.kill());
+  assert.equal(await example.ended, 0, example.stderr);
+  assert.match(example.stdout, /^hello, gRPC \(revision \d+\)\n$/);
+});
+
 test('the command of the README for replicas waits for the other replicas', options, async (t) => {
   const secret = join(cluster.directory, 'secret');
   writeFileSync(secret, 's'.repeat(32), { mode: 0o600 });
