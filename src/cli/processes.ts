@@ -3,6 +3,12 @@ import { createServer } from 'node:net';
 import { addressToBind } from '../net/listener.js';
 
 /**
+ * `raftkv dev` sets this variable for its members, and keeps a pipe to their stdin open. The system
+ * closes that pipe when `raftkv dev` ends, even after kill -9.
+ */
+export const STOP_WITH_STDIN = 'RAFTKV_STOP_WITH_STDIN';
+
+/**
  * Returns an AbortSignal that fires when the process receives SIGINT, SIGTERM, SIGHUP or SIGBREAK
  * (Ctrl-Break on Windows), so that a command can release its resources before it exits. The abort
  * reason is the name of the received signal, such as `SIGINT`.

@@ -28,6 +28,7 @@ import { explainFileError, hasData } from '../storage/data-directory.js';
 import { releaseOutputFilesAtExit, startExitWatchdog } from './exit.js';
 import { ignorePipeErrors, note, writeOut } from './output.js';
 import { parseCommandLine } from './parse.js';
+import { STOP_WITH_STDIN } from './processes.js';
 
 /** Exit codes of `raftkv server`. */
 const OK = 0;
@@ -75,6 +76,11 @@ export async function runServer(readFlags: () => serverFlags.FlagTexts): Promise
   // SIGHUP tells the member to reopen its log files. This empty handler keeps the signal from
   // terminating a member that has no log files, or has not opened them yet.
   process.on('SIGHUP', () => undefined);
+  if (process.env[STOP_WITH_STDIN]) {
+    process.stdin.on('close', () => process.kill(process.pid, 'SIGTERM'));
+    // The open pipe must not keep a member alive that has failed to start.
+    process.stdin.resume().unref();
+  }
   releaseOutputFilesAtExit();
   tuneMalloc();
   keepNextTickFast();

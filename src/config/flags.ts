@@ -39,10 +39,12 @@ export function etcdVariables({ given }: GatheredOptions): string[] {
  * - variables that Kubernetes sets for a Service named raftkv or etcd
  * - variables in etcd's container images
  * - variables that the commands `watch` and `lock` pass to the user's program
+ * - the variable that `raftkv dev` passes to its members
  */
 const OTHER_VARIABLES = [
   /^RAFTKV_(ENDPOINTS|DIAL_TIMEOUT|COMMAND_TIMEOUT|WRITE_OUT|HEX|WATCH_.*)$/,
   /^RAFTKV_(CACERT|CERT|CERT_DIR|KEY|INSECURE_.*|USER|PASSWORD|AUTH_JWT_TOKEN)$/,
+  /^RAFTKV_STOP_WITH_STDIN$/,
   /^(RAFTKV|ETCD)_(SERVICE|PORT)(_.*)?$/,
   /^ETCD_(VERSION|VER|UNSUPPORTED_ARCH|(WATCH|LOCK)_.*)$/,
 ];

@@ -14,7 +14,7 @@ import { defineCommand } from '../command.js';
 import { badArguments, commandError } from '../failure.js';
 import { integer, toggle, value } from '../flags.js';
 import { note, writeLine } from '../output.js';
-import { interruption, requireFreePort } from '../processes.js';
+import { interruption, requireFreePort, STOP_WITH_STDIN } from '../processes.js';
 
 const READY_TIMEOUT_MS = 60_000;
 const POLL_MS = 200;
@@ -120,7 +120,11 @@ function startChild(layout: Layout, command: readonly string[]) {
   const log = fs.openSync(layout.logFile, 'a');
   const logStart = fs.fstatSync(log).size;
   // Start the server in its own process group (`detached`), so that it does not receive Ctrl-C.
-  const server = spawn(process.execPath, command, { stdio: ['ignore', log, log], detached: true });
+  const server = spawn(process.execPath, command, {
+    stdio: ['pipe', log, log],
+    env: { ...process.env, [STOP_WITH_STDIN]: 'true' },
+    detached: true,
+  });
   fs.closeSync(log);
   return { ...layout, server, logStart, ended: once(server, 'close') };
 }
@@ -204,9 +208,8 @@ async function watchLeader(
 export const dev = defineCommand({
   usage: 'dev',
   description:
-    'Runs a cluster on this machine for development. Each member is a separate process. Ctrl-C ' +
-    'stops all members. If you stop this command with kill -9, the members continue to run; to ' +
-    'stop them, use the process IDs that the command printed at startup.',
+    'Runs a cluster on this machine for development. Each member is a separate process. The ' +
+    'members stop when this command ends, for example with Ctrl-C.',
   flags: {
     members: integer('number of members', 3),
     'data-dir': value('directory for data and logs', '.raftkv-dev'),

@@ -1,9 +1,11 @@
 import assert from 'node:assert/strict';
-import { closeSync, existsSync, mkdtempSync, openSync, rmSync } from 'node:fs';
+import { closeSync, existsSync, mkdtempSync, openSync, readdirSync, rmSync } from 'node:fs';
+import { readFile } from 'node:fs/promises';
 import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, afterEach, before, test } from 'node:test';
+import { until } from '../../support/until.js';
 import { freeBasePort } from '../../system/cluster/ports.js';
 import { command } from './in-process.js';
 import { isAlive, Running, type RunningOptions } from './processes.js';
@@ -95,6 +97,8 @@ test('the restart command works in a folder with any name', { skip }, async () =
   const restarted = new Running(['-c', `exec ${line}`], {}, { program: ['sh'] });
   running.push(restarted);
   await restarted.said(/ready to serve/);
+  // This member has no input, and does not depend on dev.
+  await cluster.kill();
   assert.equal(await printed('get', 'kept'), 'kept\nyes\n');
 });
 
@@ -108,6 +112,12 @@ test('fails before it starts a member when a port is in use', { skip }, async ()
     new RegExp(`^Error: port ${basePort + 11} is in use, .*--base-port \\d+ .*\\n$`),
   );
   await new Promise((resolve) => holder.close(resolve));
+});
+
+test('reports a member that cannot start', { skip }, async () => {
+  const cluster = dev(['--members=1', '--fresh'], { env: { RAFTKV_LOG_LEVEL: 'loud' } });
+  assert.equal(await cluster.ended, 1);
+  assert.match(cluster.stderr, /^Error: n1 did not start: .*loud/);
 });
 
 test('stops its members after an error', { skip }, async () => {
@@ -129,3 +139,24 @@ test('stops a member that was paused', { skip }, async () => {
   await cluster.said(/stopped; data is kept/);
   assert.equal(await cluster.ended, 0);
 });
+
+/** The process ids of the running members, even before dev has printed them. */
+async function findMembers(): Promise<number[]> {
+  const pids: number[] = [];
+  for (const pid of readdirSync('/proc').map(Number).filter(Boolean)) {
+    const words = await readFile(`/proc/${pid}/cmdline`, 'utf8').catch(() => '');
+    if (words.includes(`--data-dir=${folder}/n`)) pids.push(pid);
+  }
+  return pids;
+}
+
+for (const moment of ['starting', 'ready']) {
+  test(`kill -9 stops the members when they are ${moment}`, { skip }, async () => {
+    const cluster = dev(['--fresh']);
+    await until('the members exist', async () => (await findMembers()).length === 3);
+    members.push(...(await findMembers()));
+    if (moment === 'ready') await ready(cluster);
+    await cluster.kill();
+    await until('the members have ended', async () => (await findMembers()).length === 0);
+  });
+}
