@@ -5,7 +5,7 @@
 import type { Client } from '../client/client.js';
 import { ClientError, hasReason } from '../client/errors.js';
 import type { CallOptions } from '../client/types.js';
-import { formatId, hasStarted } from '../lib/ids.js';
+import { formatId, hasStarted, shownName } from '../lib/ids.js';
 import { remedyFor } from '../member/status/findings.js';
 import { judge, notAnswering, notStoring, type Verdict } from '../member/status/verdict.js';
 import { ClusterService, MaintenanceService } from '../rpc/generated/etcdserverpb.js';
@@ -83,13 +83,16 @@ export async function viewCluster(globals: Globals) {
       : (failure ?? error);
     return { ...member, endpoint, isRunning: false, error: reason };
   });
-  // A waiting member does not answer its peers, so they advise a restart, which would not help.
-  const waiting = members.filter(({ endpoint }) =>
-    failures.some((one) => one.endpoint === endpoint && one.error instanceof WaitingError),
-  );
+  // The peers of a member know only that it does not answer. Replace their message with the reason.
   const findings = described.verdict.findings.map((one) => {
-    const isWaiting = one.subject === 'member' && waiting.some(({ id }) => id === one.memberIds[0]);
-    return isWaiting ? { ...one, remedy: 'it is running, and waits for the reason shown' } : one;
+    const member = members.find(({ id }) => id === one.memberIds[0]);
+    if (one.subject !== 'member' || !member?.error) return one;
+    // A restart would not help a member that is waiting.
+    const isWaiting = failures.some(
+      ({ endpoint, error }) => endpoint === member.endpoint && error instanceof WaitingError,
+    );
+    const message = `${shownName(member)}: ${member.error}`;
+    return { ...one, message, remedy: isWaiting ? '' : one.remedy };
   });
   const verdict = { ...described.verdict, findings };
   return { ...described, verdict, members: members.sort((a, b) => (a.name < b.name ? -1 : 1)) };

@@ -304,12 +304,9 @@ async function checkCluster(globals: Globals, unavailable = error): Promise<Clus
   try {
     const { members, verdict } = await viewCluster(globals);
     const findings = [verdict.summary, ...verdict.findings].map((one) => {
-      const { severity, subject, memberIds, message, remedy } = one;
-      // If the finding is about a member, and our request to that member has failed, append the
-      // error of that request.
-      const reason = subject === 'member' && members.find(({ id }) => id === memberIds[0])?.error;
+      const { severity, subject, message, remedy } = one;
       const level = severity === 'ok' || severity === 'warning' ? severity : 'error';
-      return finding(level)(subject, reason ? `${message}: ${reason}` : message, remedy);
+      return finding(level)(subject, message, remedy);
     });
     const serving = members.filter(({ status, endpoint }) => status && endpoint !== '');
     const more = await Promise.all([

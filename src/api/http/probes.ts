@@ -6,7 +6,7 @@ import { votersAmong } from '../../lib/voters.js';
 import { type MemberApi, promised } from '../../member/api.js';
 import { MemberError } from '../../member/errors.js';
 import { canFormMajority } from '../../member/status/checks.js';
-import { findingText, remedyFor } from '../../member/status/findings.js';
+import { findingText } from '../../member/status/findings.js';
 import { ALARM_NAMES } from '../../member/status/own-findings.js';
 import { judge } from '../../member/status/verdict.js';
 import { RangeRequest } from '../../rpc/generated/etcdserverpb.js';
@@ -140,8 +140,10 @@ export function probes(
 /** Whether this member can be stopped now, for example for a restart, without losing the quorum. */
 async function canStop(member: MemberApi): Promise<PageContent> {
   const members = await member.reporter.describeMembers();
-  const { serves, summary } = judge(members);
-  if (!serves) return { status: 503, text: `${summary.message}\n` };
+  const { serves, summary, findings } = judge(members);
+  const causes = findings.filter(({ severity }) => severity === 'error').map(findingText);
+  const state = [summary.message, ...causes].join('; ');
+  if (!serves) return { status: 503, text: `${state}\n` };
   const sets = votersAmong(members).map((set) => set.map(({ id }) => id));
   const others = members.filter(
     ({ id, isUnhealthy, status }) => id !== member.memberId && !isUnhealthy && status?.leaderId,
@@ -151,7 +153,7 @@ async function canStop(member: MemberApi): Promise<PageContent> {
     sets.every(({ length }) => length <= 2) && members.every(({ voteChange }) => voteChange === '');
   if (isTooSmall || canFormMajority(sets, others)) return { status: 200, text: 'ok\n' };
   const reason = 'too few other voters are healthy, connected to each other, and not stopping';
-  return { status: 503, text: `${summary.message}; ${reason}; ${remedyFor('VOTERS_NEEDED')}\n` };
+  return { status: 503, text: `${reason}; ${state}\n` };
 }
 
 /**

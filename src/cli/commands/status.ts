@@ -107,7 +107,6 @@ export const status = defineCommand({
     const { serves, state, tolerance, zones, summary } = verdict;
     const furthest = Math.max(...views.map(({ status }) => status?.appliedIndex ?? 0));
     const rows = views.map((view) => toRow(view, furthest));
-    const errors = rows.flatMap(({ member, error }) => (error ? `${member}: ${error}` : []));
     const findings = [summary, ...verdict.findings].map((one) => ({
       ...one,
       memberIds: one.memberIds.map(formatId),
@@ -115,10 +114,7 @@ export const status = defineCommand({
     await writeResult(
       globals,
       { serves, members: rows, state, tolerance, wantedVoters, zones, findings },
-      [
-        ...(await tableLines(rows)),
-        ...[...findings.map(findingText), ...errors].flatMap(wrappedLines),
-      ],
+      [...(await tableLines(rows)), ...findings.map(findingText).flatMap(wrappedLines)],
     );
     return EXIT_CODES[summary.severity] ?? ExitCode.unhealthy;
   },

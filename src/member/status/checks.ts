@@ -37,13 +37,10 @@ export interface Cluster extends Reports {
   /** See `MembersResponse` in proto/status.proto. */
   readonly wantedVoters: number;
   readonly hasMajority: boolean;
+  /** Whether a majority answers, and one of the voters knows a leader. */
+  readonly hasLeader: boolean;
   readonly tolerance: number;
   readonly zones: readonly Zone[];
-  /**
-   * The indispensable voters. If any one of them stops, the healthy voters no longer form a
-   * majority.
-   */
-  readonly needed: readonly Named[];
   /** See `findDisconnected`. */
   readonly disconnected: readonly (readonly Named[])[];
 }
@@ -152,12 +149,12 @@ function* backups({ reports }: Reports): Generator<Finding> {
 }
 
 /**
- * Reports the problems of individual members. Reports nothing if the cluster has lost its majority,
- * because no member can be replaced or removed then, and the summary of the cluster's health
- * already gives the remedy.
+ * Reports the problems of individual members. They have no remedy if the cluster has lost its
+ * majority, because no member can be replaced or removed then, and the summary of the cluster's
+ * health already gives the remedy.
  */
-function* eachMember({ members, reports, hasMajority, disconnected }: Cluster): Generator<Finding> {
-  if (!hasMajority) return;
+function* eachMember(cluster: Cluster): Generator<Finding> {
+  const { members, reports, hasMajority, hasLeader, disconnected } = cluster;
   for (const pair of disconnected) {
     const names = pair.map(shownName).sort().join(' and ');
     yield finding('VOTERS_DISCONNECTED', `${names} cannot reach each other`, pair);
@@ -168,8 +165,10 @@ function* eachMember({ members, reports, hasMajority, disconnected }: Cluster): 
     // DIVERGED alarm is reported separately, with the right remedy.
     if (best?.divergedIds.includes(member.id)) continue;
     if (!member.status && disconnected.flat().includes(member)) continue;
+    // If the whole cluster lacks a leader, the summary says so once for all members that answer.
+    if (member.status && !hasLeader) continue;
     const problem = memberProblem(member, best?.appliedIndex ?? 0);
-    if (problem) yield problem;
+    if (problem) yield hasMajority ? problem : { ...problem, remedy: '' };
   }
 }
 
@@ -248,10 +247,7 @@ function* leaders({ reports }: Cluster): Generator<Finding> {
   }
 }
 
-function* voters({ members, wantedVoters, hasMajority, needed }: Cluster): Generator<Finding> {
-  if (needed.length > 0) {
-    yield finding('VOTERS_NEEDED', `writes stop if any of ${listNames(needed)} fails`, needed);
-  }
+function* voters({ members, wantedVoters, hasMajority }: Cluster): Generator<Finding> {
   const { length } = members.filter((one) => !one.isLearner && one.voteChange !== 'losing');
   if (length % 2 === 0 && hasMajority) {
     const message = `${length} voting members tolerate no more failures than ${length - 1} would`;
@@ -271,11 +267,12 @@ function* voters({ members, wantedVoters, hasMajority, needed }: Cluster): Gener
  *
  * If no member has a zone, the report is made only if the cluster spans several hosts and at least
  * two voters share a host. With only one host, or with at most one voter per host, the report would
- * add nothing to the summary of the cluster's health.
+ * add nothing to the summary of the cluster's health. The same holds if the cluster tolerates no
+ * more failures.
  */
 function* zones({ zones: all, tolerance }: Cluster): Generator<Finding> {
   const isShared = all.length > 1 && all.some(({ voters }) => voters > 1);
-  if (tolerance < 0 || (!isShared && all.every(({ isHost }) => isHost))) return;
+  if (tolerance <= 0 || (!isShared && all.every(({ isHost }) => isHost))) return;
   for (const { name, isHost, voters, learners, survivesLoss } of all) {
     const members =
       counted(voters, 'voter') + (learners ? `, ${counted(learners, 'learner')}` : '');

@@ -21,7 +21,11 @@ const FINDINGS = {
   DEGRADED: ['error', 'cluster', ''],
   REJECTS_WRITES: ['critical', 'cluster', ''],
   STALLED: ['critical', 'cluster', STORING],
-  NO_LEADER: ['critical', 'cluster', 'wait for the election'],
+  NO_LEADER: [
+    'critical',
+    'cluster',
+    'wait for the election, or see docs/how-to/runbooks.md, "There is no leader"',
+  ],
   NO_MAJORITY: [
     'critical',
     'cluster',
@@ -75,20 +79,17 @@ const FINDINGS = {
   VOTER_DOWN: [
     'error',
     'member',
-    'unless its /readyz says that it waits, restart it, or replace it with `raftkv member replace`',
+    'check its log and restart it, or replace it with `raftkv member replace`',
   ],
   REPLICA_DOWN: [
     'error',
     'member',
-    'unless its /readyz says that it waits, restart it, or start another replica to replace it',
+    'check its log and restart it, or start another replica to replace it. ' +
+      'If you have scaled down, run `raftkv member set-voters`',
   ],
   VOTER_CUT_OFF: ['error', 'member', 'check its log and its connections to its peers'],
   VOTER_STALLED: ['error', 'member', STORING],
-  LEARNER_DOWN: [
-    'warning',
-    'member',
-    'restart or remove it (a self-managed cluster removes it automatically)',
-  ],
+  LEARNER_DOWN: ['warning', 'member', 'start it, or remove it with `raftkv member remove`'],
   LEARNER_STALLED: ['warning', 'member', STORING],
   LEARNER_WAITS: ['warning', 'member', 'run `raftkv member promote` once it has caught up'],
   SHEDDING_LOAD: ['warning', 'member', 'slow that client down, or give the members more CPU time'],
@@ -112,12 +113,6 @@ const FINDINGS = {
     'warning',
     'voters',
     'correct --voters, or change the setting of the cluster with `raftkv member set-voters`',
-  ],
-  VOTERS_NEEDED: [
-    'warning',
-    'voters',
-    'bring back the other voters first. If you have scaled down a cluster that uses --join, ' +
-      'lower the number of voters with `raftkv member set-voters`',
   ],
 
   ZONE_SPARE: ['ok', 'zones', ''],

@@ -5,7 +5,6 @@
  */
 import { isVoter } from '../../kv/members.js';
 import { groupBy } from '../../lib/group-by.js';
-import { shownName } from '../../lib/ids.js';
 import { failureDomain, failureTolerance, majoritySize, votersAmong } from '../../lib/voters.js';
 import type {
   DescribedMember,
@@ -57,29 +56,25 @@ export function judge(members: readonly DescribedMember[], wantedVoters = 0): Ve
   const survivesLoss = (lost: readonly DescribedMember[]) => toleranceWithout(lost) >= 0;
   const hasMajority = failureTolerance(sets, isPresent) >= 0;
   const tolerance = toleranceWithout([]);
-  const serves = tolerance >= 0 && voters.some(isLed);
+  const hasLeader = hasMajority && voters.some(isLed);
+  const serves = tolerance >= 0 && hasLeader;
   const isJoint = voters.some(({ voteChange }) => voteChange !== '');
-  // The finding VOTERS_NEEDED warns about voters that the cluster cannot afford to lose. Report it
-  // only while a voter is unhealthy or the set of voters is changing. Otherwise a healthy cluster
-  // of one or two voters would always get this warning, because it can never survive the loss of a
-  // voter.
-  const isComplete = voters.every(isHealthy) && !isJoint && disconnected.length === 0;
   const zones = describeZones(members, survivesLoss);
   const findings = checkCluster({
     members,
     reports: members.flatMap(({ status, ...member }) => (status ? { ...member, status } : [])),
     wantedVoters,
     hasMajority,
+    hasLeader,
     tolerance,
     zones,
     disconnected,
-    needed: serves && !isComplete ? voters.filter((voter) => !survivesLoss([voter])) : [],
   });
 
   const has = (severity: Severity) => findings.some((one) => one.severity === severity);
   let code: keyof typeof STATES = 'HEALTHY';
   if (!hasMajority) code = 'NO_MAJORITY';
-  else if (!voters.some(isLed)) code = 'NO_LEADER';
+  else if (!hasLeader) code = 'NO_LEADER';
   else if (!serves) code = 'STALLED';
   else if (has('critical')) code = 'REJECTS_WRITES';
   else if (has('error')) code = 'DEGRADED';
@@ -98,12 +93,8 @@ export function judge(members: readonly DescribedMember[], wantedVoters = 0): Ve
   ];
   const missing = voters.filter((voter) => !answers(voter));
   const stalled = voters.filter((voter) => isLed(voter) && voter.isUnhealthy);
-  const message = [
-    `cluster ${words}: ${facts.join(', ')}`,
-    ...(missing.length === 0 ? [] : [notAnswering(missing.map(shownName))]),
-    ...(stalled.length === 0 ? [] : [notStoring(stalled.map(shownName))]),
-  ].join('; ');
-  let summary = finding(code, message, [...missing, ...stalled]);
+  // The message names no members, because each of them has a finding of its own.
+  let summary = finding(code, `cluster ${words}: ${facts.join(', ')}`, [...missing, ...stalled]);
   // Do not advise a repair if the missing voters may all be running.
   if (withCode(findings, 'ISOLATED')) summary = { ...summary, remedy: '' };
   return { state, serves, tolerance, zones, summary, findings };

@@ -41,7 +41,7 @@ test('the summary tells how many more failures the cluster tolerates', () => {
     [
       cluster({}, {}, dead),
       'degraded',
-      'degraded: 2 of 3 members, quorum 2, tolerates no more failures; n3 does not answer',
+      'degraded: 2 of 3 members, quorum 2, tolerates no more failures',
     ],
     [
       cluster({}, {}, { leaderId: 0n }),
@@ -66,14 +66,12 @@ test('the summary tells how many more failures the cluster tolerates', () => {
     [
       cluster({}, {}, { isUnhealthy: true }),
       'degraded',
-      'degraded: 2 of 3 members, quorum 2, tolerates no more failures; ' +
-        'n3 does not store entries in time',
+      'degraded: 2 of 3 members, quorum 2, tolerates no more failures',
     ],
     [
       cluster({}, { isUnhealthy: true }, dead),
       'stalled',
-      'cannot commit: 1 of 3 members, quorum 2; n3 does not answer; ' +
-        'n2 does not store entries in time',
+      'cannot commit: 1 of 3 members, quorum 2',
     ],
     [
       cluster(
@@ -84,7 +82,7 @@ test('the summary tells how many more failures the cluster tolerates', () => {
       ),
       'leaderless',
       'without a leader: old voters (1 of 3 members, quorum 2), ' +
-        'new voters (2 of 3 members, quorum 2); n1, n3 do not answer',
+        'new voters (2 of 3 members, quorum 2)',
     ],
     // A member that lags behind still has an alarm that has ended.
     [
@@ -95,7 +93,7 @@ test('the summary tells how many more failures the cluster tolerates', () => {
     [
       cluster({ leaderId: 0n }, dead, dead),
       'leaderless',
-      'without a leader: 1 of 3 members, quorum 2; n2, n3 do not answer',
+      'without a leader: 1 of 3 members, quorum 2',
     ],
     [
       cluster({ leaderId: 0n }, { leaderId: 0n }),
@@ -117,10 +115,7 @@ const codes = (...sketches: readonly Sketch[]): string[] =>
 
 test('finds members that do not answer, lag behind, or differ', () => {
   assert.deepEqual(problems({}, {}, {}), []);
-  assert.deepEqual(problems({}, {}, dead), [
-    'VOTER_DOWN: n3 does not answer',
-    'VOTERS_NEEDED: writes stop if any of n1, n2 fails',
-  ]);
+  assert.deepEqual(problems({}, {}, dead), ['VOTER_DOWN: n3 does not answer']);
   assert.deepEqual(codes({}, {}, {}, {}, { leaderId: 0n }), ['VOTER_CUT_OFF']);
   assert.deepEqual(codes({}, {}, {}, learner), ['LEARNER_WAITS']);
   assert.deepEqual(codes({}, {}), ['VOTERS_EVEN']);
@@ -162,7 +157,13 @@ test('leaves the members of a self-managed cluster to the cluster', () => {
   }
   assert.deepEqual(codes(replica, { ...replica, ...learner, ...dead }), ['LEARNER_DOWN']);
   assert.equal(codes(replica, replica, { ...dead, phase: 'stopped' })[0], 'REPLICA_DOWN');
-  assert.deepEqual(codes(dead, dead, { leaderId: 0n }), [], 'nobody can replace a member');
+});
+
+test('without a leader, only the members that do not answer get a finding', () => {
+  const waits = { leaderId: 0n };
+  assert.deepEqual(problems(waits, waits, dead), ['VOTER_DOWN: n3 does not answer']);
+  const remedies = judge(cluster(dead, dead, waits)).findings.map(({ remedy }) => remedy);
+  assert.deepEqual(remedies, ['', ''], 'nobody can replace a member');
 });
 
 const shown = (findings: readonly Finding[]): string[] =>

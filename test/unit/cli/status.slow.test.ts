@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { startNode } from '../../../src/index.js';
 import { until } from '../../support/until.js';
-import { isInstalled, TEST_TIMEOUT_MS } from '../../system/cluster/harness.js';
+import { Cluster, isInstalled, TEST_TIMEOUT_MS } from '../../system/cluster/harness.js';
 import { freePort } from '../../system/cluster/ports.js';
 import { type Replica, Replicas } from '../../system/cluster/replicas.js';
 import { daemons } from '../../system/flags/daemon.js';
@@ -45,6 +45,57 @@ test('status, doctor and the metrics describe a self-managed cluster', options, 
   await shows(/^error +cluster +cluster without a leader.*\/runbooks\.md/m, 'doctor');
 });
 
+for (const [bootstrap, remedy, otherRemedy] of [
+  ['static', /member replace/, /--join|replica|set-voters/],
+  ['join', /another replica.*member set-voters/, /member replace/],
+] as const) {
+  test(`${bootstrap}: a member that is down gets one line and one remedy`, options, async (t) => {
+    const cluster = await Cluster.start({
+      program: 'raftkv',
+      members: 3,
+      bootstrap,
+      argsOf: ({ name }) => [`--zone=${name.toUpperCase()}`],
+    });
+    t.after(() => cluster.destroy());
+    /** Waits for a summary that matches, and returns the lines after it. */
+    const linesAfter = async (name: string, summary: RegExp): Promise<string[]> => {
+      let lines: string[] = [];
+      await until(`${name} shows ${String(summary)}`, async () => {
+        const { stdout } = await command([name, `--endpoints=${cluster.endpoints.join()}`]);
+        lines = stdout.trimEnd().split('\n');
+        return lines.some((line) => summary.test(line));
+      });
+      const [first = '', ...rest] = lines.slice(lines.findIndex((line) => summary.test(line)));
+      assert.doesNotMatch(first, /\bm\d\b/);
+      return rest;
+    };
+    await linesAfter('status', /cluster healthy: 3 of 3/);
+
+    const leader = await cluster.leader();
+    await leader.kill();
+    const next = await cluster.leader();
+    for (const name of ['status', 'doctor']) {
+      const [line = '', ...others] = await linesAfter(name, /cluster degraded: 2 of 3/);
+      assert.match(line, new RegExp(`${leader.name}: .*connection refused`));
+      assert.match(line, remedy);
+      assert.doesNotMatch(line, otherRemedy);
+      assert.deepEqual(others, []);
+    }
+    const { text } = await next.probe('/can-stop');
+    assert.match(text, new RegExp(`${leader.name} does not answer`));
+    assert.match(text, remedy);
+    assert.doesNotMatch(text, otherRemedy);
+
+    // Without a majority, only the summary has a remedy.
+    await next.kill();
+    for (const name of ['status', 'doctor']) {
+      const lines = await linesAfter(name, /without a leader: 1 of 3.*raftkv repair/);
+      const named = lines.map((line) => /(m\d): [^;]*connection refused\)$/.exec(line)?.[1]);
+      assert.deepEqual(named.sort(), [leader.name, next.name].sort());
+    }
+  });
+}
+
 const { place, start } = daemons();
 
 test('status and doctor behind a forwarded port, while members fail', options, async () => {
@@ -81,7 +132,7 @@ test('status and doctor behind a forwarded port, while members fail', options, a
   await shows(replace, 1, /member n3 is running/);
 
   await running[2]?.kill();
-  await shows('status', 6, /^cluster degraded: 2 of 3 members.*; n3 does not answer$/m);
+  await shows('status', 6, /^cluster degraded: 2 of 3 members.*\nn3: no endpoint answers/m);
   await shows('doctor', 1, /^error +cluster +cluster degraded/m);
   await shows(`${replace} --endpoints=${second}`, 0, /^steps: remove, add, start, promote$/m);
 
