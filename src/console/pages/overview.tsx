@@ -31,11 +31,11 @@ export function OverviewPage() {
       <section class={`state ${colorFor(summary)}`} aria-label="State of the cluster">
         <h1>{titleFor(summary)}</h1>
         <p>{summary.message}</p>
-        {summary.remedy && <p>{summary.remedy}</p>}
+        <Remedy {...summary} />
+        {findings.map((finding) => (
+          <Notice key={finding.message} {...finding} />
+        ))}
       </section>
-      {findings.map((finding) => (
-        <Notice key={finding.message} {...finding} />
-      ))}
       <section aria-label="Members">
         <header class="toolbar">
           <h2>Members</h2>
@@ -84,8 +84,15 @@ export function OverviewPage() {
   );
 }
 
+/** Shows the remedy of a finding. The parts between backticks are commands. */
+function Remedy({ remedy }: Finding) {
+  if (!remedy) return null;
+  const parts = remedy.split('`');
+  return <p class="muted">{parts.map((part, at) => (at % 2 ? <code>{part}</code> : part))}</p>;
+}
+
 function Notice(finding: Finding) {
-  const { code, severity, subject, message, remedy, member_ids = ['0'] } = finding;
+  const { code, severity, subject, message, member_ids = ['0'] } = finding;
   const isUrgent = severity === 'error' || severity === 'critical';
   const disarm = async (): Promise<void> => {
     for (const memberID of member_ids) {
@@ -93,9 +100,9 @@ function Notice(finding: Finding) {
     }
   };
   return (
-    <section class={`state ${colorFor(finding)}`} role={isUrgent ? 'alert' : undefined}>
+    <section class={`finding ${colorFor(finding)}`} role={isUrgent ? 'alert' : undefined}>
       <p>{message}</p>
-      {remedy && <p class="muted">{remedy}</p>}
+      <Remedy {...finding} />
       {subject === 'alarms' && verdict.value.serves && (
         <DialogButton
           label="Disarm"

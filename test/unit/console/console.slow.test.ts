@@ -378,6 +378,12 @@ test(
     await other.kill();
     await page.getByRole('article', { name: other.name }).getByText('no response').waitFor();
     await page.getByText('tolerates no more failures').waitFor();
+    const banner = page.getByRole('region', { name: 'State of the cluster' });
+    const notice = banner.getByRole('alert').filter({ hasText: `${other.name} does not answer` });
+    assert.equal(await page.getByText(`${other.name} does not answer`).count(), 1);
+    assert.equal(await notice.locator('code').innerText(), 'raftkv member replace');
+    assert.doesNotMatch(await page.locator('main').innerText(), /`|--join/);
+    assert.deepEqual(await violations(page), []);
     other.start();
     await page.getByText('tolerates 1 failure').waitFor();
     await serving.kill();
