@@ -6,7 +6,7 @@ import { votersAmong } from '../../lib/voters.js';
 import { type MemberApi, promised } from '../../member/api.js';
 import { MemberError } from '../../member/errors.js';
 import { canFormMajority } from '../../member/status/checks.js';
-import { findingText } from '../../member/status/findings.js';
+import { type FindingCode, findingText } from '../../member/status/findings.js';
 import { ALARM_NAMES } from '../../member/status/own-findings.js';
 import { judge } from '../../member/status/verdict.js';
 import { RangeRequest } from '../../rpc/generated/etcdserverpb.js';
@@ -137,11 +137,20 @@ export function probes(
   ]);
 }
 
+/** The findings that /can-stop shows without a login. Others can name files, buckets and users. */
+const VOTER_FINDINGS: readonly string[] = [
+  'VOTER_DOWN',
+  'REPLICA_DOWN',
+  'VOTER_CUT_OFF',
+  'VOTER_STALLED',
+  'VOTERS_DISCONNECTED',
+] satisfies FindingCode[];
+
 /** Whether this member can be stopped now, for example for a restart, without losing the quorum. */
 async function canStop(member: MemberApi): Promise<PageContent> {
   const members = await member.reporter.describeMembers();
   const { serves, summary, findings } = judge(members);
-  const causes = findings.filter(({ severity }) => severity === 'error').map(findingText);
+  const causes = findings.filter(({ code }) => VOTER_FINDINGS.includes(code)).map(findingText);
   const state = [summary.message, ...causes].join('; ');
   if (!serves) return { status: 503, text: `${state}\n` };
   const sets = votersAmong(members).map((set) => set.map(({ id }) => id));

@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { probes } from '../../../src/api/http/probes.js';
 import { silentLogger } from '../../../src/lib/logger.js';
+import { finding } from '../../../src/member/status/findings.js';
 import { currentHealth } from '../../../src/member/status/health-check.js';
 import type { Host } from '../../simulation/cluster.js';
 import { Deployment, electionTimeoutMs } from './self-managed-cluster.js';
@@ -122,6 +123,18 @@ test('a voter cannot stop while the majority needs it', async () => {
   hangDisk(hanging, 10);
   assert.equal((await get(other, '/can-stop')).status, 503);
   assert.equal((await get(hanging, '/can-stop')).status, 200);
+});
+
+test('/can-stop names the missing voter, and no finding that needs a login', async () => {
+  const { deployment, sim, hosts, get } = await idleCluster();
+  const [leader, away] = hosts;
+  sim.member(leader).reporter.certificateFindings = () => [
+    finding('CERTIFICATE_EXPIRED', '/etc/private/cert.pem has expired'),
+  ];
+  deployment.kill(away);
+  const { text } = await get(leader, '/can-stop');
+  assert.match(text, /does not answer/);
+  assert.doesNotMatch(text, /private/);
 });
 
 test('refuses a manual change that would depend on a hanging disk', async () => {
