@@ -362,7 +362,7 @@ export class KvStateMachine {
    * proposed.
    */
   costOf(write: Write): WriteCost {
-    return costOfWrite(this.#mvcc.index, write, this.#mvcc.records);
+    return costOfWrite(this.#mvcc, write);
   }
 
   /**

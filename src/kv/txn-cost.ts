@@ -11,6 +11,7 @@ import {
 import { KvError } from './errors.js';
 import { exclusiveEnd, type KeyRange, type KeyString } from './key.js';
 import type { KeyIndex } from './key-index.js';
+import type { Mvcc } from './mvcc.js';
 import { hasFilters } from './range.js';
 import type { RecordTotals } from './revision-store.js';
 import type { StepBudget, Steps } from './steps.js';
@@ -70,7 +71,7 @@ export interface WriteCost {
 }
 
 /** Estimates what the write would cost if it were applied now. */
-export function costOfWrite(index: KeyIndex, write: Write, records: RecordTotals): WriteCost {
+export function costOfWrite({ index, records, maxReplyBytes }: Mvcc, write: Write): WriteCost {
   if ('ignoreValue' in write) {
     const copiedBytes = write.ignoreValue ? recordBytes(index, write.key) : 0;
     return { copiedBytes, visitedKeys: 0, readBytes: 0, refusal: null };
@@ -84,15 +85,20 @@ export function costOfWrite(index: KeyIndex, write: Write, records: RecordTotals
           failure: [],
         };
   const cost = new TxnCost(index, txn, true);
-  const { copiedBytes, refusal } = cost;
   // The estimated cost limits how many writes a member admits at once. A client that waits for a
   // busy lock scans the lock's key range, including all keys that were deleted there since the last
   // compaction. Counting those keys would limit the number of waiting clients. The estimate
   // therefore leaves out the deleted keys of one range: the range that has the most of them.
   // Deleted keys in all other ranges count, even if the ranges overlap.
   const visitedKeys = Math.max(0, cost.visitedKeys - cost.mostDeletedKeys);
-  const readBytes = Math.min(new ValueReads(index, records).of(txn), MAX_TXN_BYTES);
-  return { copiedBytes, visitedKeys, readBytes, refusal };
+  const reads = new ValueReads(index, records);
+  const readBytes = Math.min(reads.of(txn), MAX_TXN_BYTES);
+  // This limit depends on the member, so it cannot be checked again when the write is applied.
+  const refusal =
+    reads.sortedBytes > maxReplyBytes
+      ? tooCostly(`sort ${reads.sortedBytes} bytes of values`, maxReplyBytes)
+      : cost.refusal;
+  return { copiedBytes: cost.copiedBytes, visitedKeys, readBytes, refusal };
 }
 
 /**
@@ -212,6 +218,8 @@ class TxnCost {
 
 /** Uses only the index to estimate the total size of the values that one transaction reads. */
 class ValueReads {
+  /** The size of the largest range that is sorted by value, which keeps its values in memory. */
+  sortedBytes = 0;
   #keysLeft = MEASURED_KEYS;
 
   constructor(
@@ -252,7 +260,9 @@ class ValueReads {
     const readsAll = sortTarget === SortTarget.VALUE;
     if (countOnly || (keysOnly && !readsAll)) return 0;
     const maxValues = limit > 0 && !readsAll ? limit : Infinity;
-    return this.#bytesIn(range, revision > 0 ? revision : Infinity, maxValues);
+    const bytes = this.#bytesIn(range, revision > 0 ? revision : Infinity, maxValues);
+    if (readsAll) this.sortedBytes = Math.max(this.sortedBytes, bytes);
+    return bytes;
   }
 
   /**

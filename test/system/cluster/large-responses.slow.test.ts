@@ -90,6 +90,9 @@ test('the caller gets an error for a response above the limit', options, async (
   t.after(() => client.close());
   const byValue = { rangeEnd: 'l', keysOnly: true, sortTarget: 'VALUE' } as const;
   await assert.rejects(client.get('k', byValue), /larger than max/);
+  // Every member would hold these values, and again after each restart.
+  const sorting = { request_range: { ...all, keys_only: true, sort_target: 4 } };
+  await assert.rejects(member.call(methods.txn, { success: [PUT, sorting] }), /is too large/);
   let listed = 0;
   for await (const { kvs } of pagesOf(client, 'k', { rangeEnd: 'l' })) listed += kvs.length;
   assert.equal(listed, 50);
