@@ -9,6 +9,7 @@ import { DAY, type LogRotation } from '../config/option.js';
 import { isStream, type ServerConfig } from '../config/server-config.js';
 import { asError } from '../lib/errors.js';
 import type { Logger } from '../lib/logger.js';
+import { printableLines } from './output.js';
 
 type LoggingConfig = Pick<
   ServerConfig,
@@ -275,9 +276,9 @@ export function formatLine({ level, time, member, msg, err, ...fields }: LogLine
   const error = err === undefined ? '' : ` err=${plain(err.message ?? '')}`;
   const stack =
     err?.stack === undefined || level === 'info' || level === 'warn' ? '' : `${err.stack}\n`;
-  return (
+  return printableLines(
     `${time.slice(11, 23)} ${level.toUpperCase().padEnd(5)} ${member} ${msg} ` +
-    `${rest.join('')}${error}\n${stack}`
+      `${rest.join('')}${error}\n${stack}`,
   );
 }
 

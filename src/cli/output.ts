@@ -184,6 +184,11 @@ export function printable(text: string): string {
   return text.replace(/\p{Cc}/gu, (control) => hexEscaped(Buffer.from(control)));
 }
 
+/** Like `printable`, but keeps line breaks and tabs. */
+export function printableLines(text: string): string {
+  return text.replace(/[^\n\t]+/g, printable);
+}
+
 /** Formats a size as etcdctl does, for example as `20 kB` or `1.5 MB`. */
 export function humanBytes(bytes: number): string {
   const exponent = Math.floor((String(Math.floor(bytes)).length - 1) / 3);
@@ -230,7 +235,7 @@ export async function writeResult({ format }: Globals, json: unknown, text: Outp
 
 /** Writes a line to stderr. It may quote keys and values. */
 export function note(line: string): void {
-  process.stderr.write(`${line.replace(/[^\n\t]+/g, printable)}\n`);
+  process.stderr.write(`${printableLines(line)}\n`);
 }
 
 const REDRAW_MS = 200;

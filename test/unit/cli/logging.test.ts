@@ -46,6 +46,13 @@ test('a text line contains time, level, member, message, fields and error, and a
   );
 });
 
+test('a text line passes no control characters of a client to the terminal', () => {
+  const user = '\x1b[2J\x9b';
+  const line = { time: '', level: 'error', member: 'n1', msg: 'failed', user };
+  const text = formatLine({ ...line, err: { message: user, stack: user } });
+  assert.doesNotMatch(text.replaceAll('\n', ''), /\p{Cc}/u);
+});
+
 test('JSON lines have an ISO time, the level as text and exact 64-bit ids, and are appended to the file', () => {
   const path = join(folder, 'below', 'a.log');
   for (const round of [1, 2]) {
