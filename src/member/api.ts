@@ -161,6 +161,6 @@ export interface MemberApi {
   readonly repair: Pick<Repair, 'plan' | 'announce' | 'restart'>;
   readonly reporter: Pick<
     StatusReporter,
-    'describeMembers' | 'recentHealth' | 'isolation' | 'isStopping'
+    'describeMembers' | 'confirmMajority' | 'recentHealth' | 'isolation' | 'isStopping'
   >;
 }

@@ -200,7 +200,8 @@ export function wire(
         if (request.value.asksAboutWork && reporter.describeWork) {
           return { memberId, response: { case: 'work', value: await reporter.describeWork() } };
         }
-        const value = await reporter.answer(request.value.healthMaxAgeMs);
+        const { callsVoters, healthMaxAgeMs } = request.value;
+        const value = await (callsVoters ? reporter.callVoters() : reporter.answer(healthMaxAgeMs));
         return { memberId, response: { case: 'status', value } };
       }
       case 'diskSpace':

@@ -176,7 +176,13 @@ export class Peer {
       originId: this.options.memberId,
       request: {
         case: 'status',
-        value: { healthMaxAgeMs: 0, isRepairing: false, isStopping: false, asksAboutWork: false },
+        value: {
+          healthMaxAgeMs: 0,
+          isRepairing: false,
+          isStopping: false,
+          asksAboutWork: false,
+          callsVoters: false,
+        },
       },
     });
     return (await within(2 * KEEPALIVE_MS, reply)) !== null;

@@ -82,7 +82,13 @@ export class GrpcTransport implements Transport, PeerClient {
 
   /** Tells the peers that this member is shutting down gracefully. */
   async announceStop(timeoutMs: number): Promise<void> {
-    const value = { healthMaxAgeMs: 0, isRepairing: false, isStopping: true, asksAboutWork: false };
+    const value = {
+      healthMaxAgeMs: 0,
+      isRepairing: false,
+      isStopping: true,
+      asksAboutWork: false,
+      callsVoters: false,
+    };
     const args = { originId: this.options.memberId, request: { case: 'status', value } } as const;
     await Promise.all([...this.#peers.keys()].map((id) => this.callPeer(id, args, timeoutMs)));
   }

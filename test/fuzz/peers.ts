@@ -62,7 +62,13 @@ export class PeersTarget {
       originId: HONEST,
       request: {
         case: 'status',
-        value: { healthMaxAgeMs: 1, isRepairing: false, isStopping: false, asksAboutWork: false },
+        value: {
+          healthMaxAgeMs: 1,
+          isRepairing: false,
+          isStopping: false,
+          asksAboutWork: false,
+          callsVoters: false,
+        },
       },
     });
     assert.equal(status?.case, 'callPeerReply', 'another member got no reply');

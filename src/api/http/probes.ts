@@ -5,7 +5,6 @@ import type { Logger } from '../../lib/logger.js';
 import { votersAmong } from '../../lib/voters.js';
 import { type MemberApi, promised } from '../../member/api.js';
 import { MemberError } from '../../member/errors.js';
-import { canFormMajority } from '../../member/status/checks.js';
 import { type FindingCode, findingText } from '../../member/status/findings.js';
 import { ALARM_NAMES } from '../../member/status/own-findings.js';
 import { judge } from '../../member/status/verdict.js';
@@ -154,13 +153,17 @@ async function canStop(member: MemberApi): Promise<PageContent> {
   const state = [summary.message, ...causes].join('; ');
   if (!serves) return { status: 503, text: `${state}\n` };
   const sets = votersAmong(members).map((set) => set.map(({ id }) => id));
-  const others = members.filter(
-    ({ id, isUnhealthy, status }) => id !== member.memberId && !isUnhealthy && status?.leaderId,
-  );
+  const otherIds = members
+    .filter(
+      ({ id, isUnhealthy, status }) => id !== member.memberId && !isUnhealthy && status?.leaderId,
+    )
+    .map(({ id }) => id);
   // One or two voters can never spare one, but they too must be restarted some time.
   const isTooSmall =
     sets.every(({ length }) => length <= 2) && members.every(({ voteChange }) => voteChange === '');
-  if (isTooSmall || canFormMajority(sets, others)) return { status: 200, text: 'ok\n' };
+  if (isTooSmall || (await member.reporter.confirmMajority(sets, otherIds))) {
+    return { status: 200, text: 'ok\n' };
+  }
   const reason = 'too few other voters are healthy, connected to each other, and not stopping';
   return { status: 503, text: `${reason}; ${state}\n` };
 }

@@ -125,7 +125,13 @@ export class MemberIdentity implements ClusterIdentity {
     const timeoutMs = HEARTBEATS_BEFORE_ELECTION * heartbeatIntervalMs;
     const request = {
       case: 'status',
-      value: { healthMaxAgeMs: 0, isRepairing: false, isStopping: false, asksAboutWork: false },
+      value: {
+        healthMaxAgeMs: 0,
+        isRepairing: false,
+        isStopping: false,
+        asksAboutWork: false,
+        callsVoters: false,
+      },
     } as const;
     const peers = this.knownMembers.list().filter(({ id }) => id !== memberId);
     const isInitialMember = this.timeline.isOpen && members().length > 0;

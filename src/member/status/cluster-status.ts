@@ -184,11 +184,14 @@ export class StatusReporter {
 
   /**
    * The status of a member. Undefined if it does not answer within an election timeout. A leader
-   * that is asked for a health check has two election timeouts to answer.
-   *
-   * @param healthMaxAgeMs see StatusRequest in proto/raft.proto
+   * that is asked for a health check, or a member that is asked to call the voters, has two
+   * election timeouts to answer. For the parameters, see StatusRequest in proto/raft.proto.
    */
-  async ask(id: bigint, healthMaxAgeMs = 0): Promise<MemberStatus | undefined> {
+  async ask(
+    id: bigint,
+    healthMaxAgeMs = 0,
+    callsVoters = false,
+  ): Promise<MemberStatus | undefined> {
     const { memberId, consensus, electionTimeoutMs, peerClient } = this.context;
     if (id === memberId) return this.answer(healthMaxAgeMs);
     const value = {
@@ -196,25 +199,39 @@ export class StatusReporter {
       isRepairing: this.ownRepairs > 0,
       isStopping: false,
       asksAboutWork: false,
+      callsVoters,
     };
     const request = { case: 'status', value } as const;
     const isChecking = healthMaxAgeMs > 0 && id === consensus.leaderId;
-    const timeoutMs = (isChecking ? 2 : 1) * electionTimeoutMs;
+    const timeoutMs = (isChecking || callsVoters ? 2 : 1) * electionTimeoutMs;
     const reply = await peerClient?.callPeer(id, { originId: memberId, request }, timeoutMs);
     return reply?.response?.case === 'status' ? reply.response.value : undefined;
   }
 
   /** Asks the members with these ids. See `canFormMajority`. */
   readonly confirmMajority: ConfirmMajority = async (sets, ids) => {
-    const asked = ids.map(async (id) => ({ id, status: await this.ask(id) }));
+    const asked = ids.map(async (id) => ({ id, status: await this.ask(id, 0, true) }));
     return canFormMajority(sets, await Promise.all(asked));
   };
+
+  /** Answers a status request that has `callsVoters`. */
+  async callVoters(): Promise<MemberStatus> {
+    const { otherVoters } = this.context.consensus;
+    const answers = await Promise.all(otherVoters.map((id) => this.ask(id)));
+    return { ...this.describe(), disconnectedIds: otherVoters.filter((_, at) => !answers[at]) };
+  }
 
   /** Asks a peer about the work of its application. Undefined if the peer does not answer. */
   async askAboutWork(id: bigint): Promise<WorkResponse | undefined> {
     const { memberId: originId, electionTimeoutMs, peerClient, kv } = this.context;
     if (this.disconnectedIds.includes(id)) return undefined;
-    const value = { healthMaxAgeMs: 0, isRepairing: false, isStopping: false, asksAboutWork: true };
+    const value = {
+      healthMaxAgeMs: 0,
+      isRepairing: false,
+      isStopping: false,
+      asksAboutWork: true,
+      callsVoters: false,
+    };
     const request = { case: 'status', value } as const;
     const reply = await peerClient?.callPeer(id, { originId, request }, electionTimeoutMs);
     if (reply?.response?.case === 'work') return reply.response.value;

@@ -8,7 +8,13 @@ import type { World } from './world.js';
 
 const STATUS = {
   case: 'status',
-  value: { healthMaxAgeMs: 0, isRepairing: false, isStopping: false, asksAboutWork: false },
+  value: {
+    healthMaxAgeMs: 0,
+    isRepairing: false,
+    isStopping: false,
+    asksAboutWork: false,
+    callsVoters: false,
+  },
 } as const;
 let endpoints = 0n;
 

@@ -230,6 +230,7 @@ export class FakeMember implements MemberApi {
   readonly reporter: MemberApi['reporter'] = {
     isolation: undefined,
     isStopping: false,
+    confirmMajority: async () => true,
     recentHealth: async () => this.health,
     describeMembers: async () =>
       this.records.map((record) => DescribedMember.decode(DescribedMember.encode(record))),

@@ -41,7 +41,10 @@ async function startCluster(
     isDown: () => Promise.resolve(false),
   };
   const peerClient: PeerClient = {
-    callPeer: (peer, request) => call(peer, (to) => to.callPeer(request)),
+    callPeer: async (peer, request) =>
+      isConnected(peer) || isConnected(request.originId)
+        ? call(peer, (to) => to.callPeer(request))
+        : null,
     isConnected,
   };
   const started: Started[] = [];

@@ -125,6 +125,15 @@ test('a voter cannot stop while the majority needs it', async () => {
   assert.equal((await get(hanging, '/can-stop')).status, 200);
 });
 
+test('the leader cannot stop once its followers no longer hear each other', async () => {
+  const { sim, hosts, get } = await idleCluster();
+  const [leader, one, other] = hosts;
+  sim.links.cut(one.index, other.index);
+  assert.equal((await get(leader, '/can-stop')).status, 503);
+  sim.heal();
+  assert.equal((await get(leader, '/can-stop')).status, 200);
+});
+
 test('/can-stop names the missing voter, and no finding that needs a login', async () => {
   const { deployment, sim, hosts, get } = await idleCluster();
   const [leader, away] = hosts;
