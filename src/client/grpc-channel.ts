@@ -159,7 +159,9 @@ export class GrpcChannel implements Channel {
       }
       const waitMs = Math.min(deadline - clock.now(), LOOKUP_POLL_MS);
       const changed = new AbortController();
-      channel.watchConnectivityState(state, Date.now() + waitMs, () => changed.abort(null));
+      // grpc-js compares with `new Date()`, which differs from a mocked `Date.now`.
+      const wakeAt = new Date().getTime() + waitMs;
+      channel.watchConnectivityState(state, wakeAt, () => changed.abort(null));
       // The sleep also ends if fake timers have stopped the timer of grpc-js.
       await unlessAborted(clock.sleep(waitMs, changed.signal), signal);
     }

@@ -33,3 +33,20 @@ test('connecting to a silent port times out under fake timers', async (t) => {
   const connecting = watched(connect({ endpoints, defaultTimeoutMs: 50, signal: t.signal }));
   await until('it has failed', () => connecting.error !== undefined);
 });
+
+test('connecting does not spin if only Date.now is set to the past', async (t) => {
+  const server = createServer((socket) => socket.resume().on('error', () => undefined));
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  t.after(() => server.close());
+  const endpoints = [`127.0.0.1:${(server.address() as AddressInfo).port}`];
+  const realNow = Date.now;
+  const maxReads = 1_000;
+  let reads = 0;
+  // The limit ends a loop that would otherwise fill the heap.
+  t.mock.method(Date, 'now', () => realNow() - (++reads < maxReads ? 60_000 : 0));
+  watched(
+    connect({ endpoints, dialTimeoutMs: 60_000, defaultTimeoutMs: 60_000, signal: t.signal }),
+  );
+  await once(server, 'connection');
+  assert.ok(reads < maxReads);
+});
