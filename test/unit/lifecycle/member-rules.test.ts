@@ -187,6 +187,21 @@ test('a static member stops if its peers belong to another cluster, unless it ha
   assert.equal(await outcome(others, { ...late, hasHadLeader: true }, policy), 'stays');
 });
 
+test('a static member stops if added members have bootstrapped a cluster, unless it was repaired', async () => {
+  const { members } = OWN.cluster;
+  const bootstrap = { clusterId: 7n, memberId: 1n, members };
+  const policy = { kind: 'static', state: 'new', bootstrap } as const;
+  // In both cases, `--initial-cluster` lists more members than the cluster of member 1 has.
+  const extended = member(1n, 'a', { clusterId: 6n, members: [record(1n, 'a')] });
+  const shortened = { ...repaired(1n, 'a'), leaderId: 0n };
+  const unaware = member(2n, 'b');
+  assert.equal(await outcome([unaware], { own: extended }, policy), 'MEMBER_CANNOT_JOIN');
+  assert.equal(await outcome([unaware], { own: shortened }, policy), 'stays');
+
+  const aware = member(2n, 'b', { members: members.map((one) => ({ ...one, name: 'started' })) });
+  assert.equal(await outcome([aware], { own: extended }, policy), 'stays');
+});
+
 test('the damaged data of a repaired member are kept while only an earlier cluster has a leader', () => {
   const beside = (other: Replica, forced: NonNullable<MemberMarker['forced']>, clusterId = 8n) => {
     const marker = { memberId: 1n, clusterId, created: true, forced };
@@ -204,4 +219,6 @@ test('the damaged data of a repaired member are kept while only an earlier clust
   // These members have not created a cluster.
   assert.equal(beside(leader(2n, 'b'), { ...over, stage: 'begun' }), 'setAside');
   assert.equal(beside(leader(2n, 'b'), { ...over, stage: 'done' }, 7n), 'setAside');
+  const successor = leader(2n, 'b', { ...repaired(2n, 'b').cluster, removedIds: [1n] });
+  assert.equal(beside(successor, { ...over, stage: 'done' }, 7n), 'setAside');
 });
