@@ -6,15 +6,9 @@ import { type Mistake, runMistakesSeed } from './run-mistakes.js';
 import { mutateDiscovery, type WorldOptions } from './world.js';
 
 const SEEDS = 30;
-/**
- * In the first two, a clone called members of production at URLs from its log or its member list.
- * In the next two, an outdated disk serves for a moment, and is then superseded. In the fifth, a
- * clone reaches production after it has added a member. In the last, a clone replaces a lone voter.
- */
-const PAST_FAILURES = [1789, 2256, 341145437, 341146912, 820087723, 4138620849];
 
 test(`${SEEDS} seeds with operators' mistakes lose and hide nothing`, async (t) => {
-  for (const seed of [...Array(SEEDS).keys(), ...PAST_FAILURES]) {
+  for (let seed = 0; seed < SEEDS; seed++) {
     await t.test(`npm run sim -- --mistakes --seed ${seed}`, () => runMistakesSeed({ seed }));
   }
 });

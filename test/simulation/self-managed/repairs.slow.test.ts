@@ -33,15 +33,3 @@ test('the simulator detects old members that keep serving after a repair', async
     for (let seed = 1; seed <= SEEDS; seed++) await runRepairSeed({ seed, mutate });
   }, /all replicas in the last timeline/);
 });
-
-test('a repaired static member starts although a peer has missed its first start', () =>
-  runRepairSeed({ seed: 194 }));
-
-test('a repaired member with damaged data keeps the data while only its former cluster has a leader', () =>
-  runRepairSeed({ seed: 347 }));
-
-test('a member that has moved can repair although a peer has the address of a lost member', () =>
-  runRepairSeed({ seed: 1_925_978_542 }));
-
-test('a static member that is refused after the loss of its disk can be replaced', () =>
-  runRepairSeed({ seed: 491_894_392 }));

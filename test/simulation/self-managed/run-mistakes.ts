@@ -95,7 +95,11 @@ const MISTAKES = {
 } satisfies Record<string, (operator: Operator) => void | Promise<void>>;
 
 export type Mistake = keyof typeof MISTAKES;
-type MistakesOptions = WorldOptions & { readonly mistakes?: readonly Mistake[] };
+type MistakesOptions = WorldOptions & {
+  readonly mistakes?: readonly Mistake[];
+  /** Acts in place of the random clients, faults and operator. All checks still apply. */
+  readonly script?: (world: World, ledger: Ledger) => Promise<void>;
+};
 
 /** Without discovery, a member cannot follow another one to a new address. */
 const STATIC_MISTAKES: readonly Mistake[] = [
@@ -188,6 +192,10 @@ async function makeMistakes(options: MistakesOptions): Promise<void> {
   const made = options.mistakes ?? Array.from({ length: random.pick([1, 1, 2]) }, drawMistake);
   const replicas = world.addListed(10);
   await world.untilReady();
+  if (options.script) {
+    await options.script(world, ledger);
+    return ledger.checkEnd();
+  }
   void world.spawn(runClients(world, ledger));
 
   const snapshots = new Map(replicas.map((replica) => [replica, []]));

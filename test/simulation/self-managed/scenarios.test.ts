@@ -2,11 +2,13 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Member } from '../../../src/member/member.js';
+import { override } from '../inspect.js';
 import { writeAndRead } from './clients.js';
 import { AFFLICTIONS } from './outage.js';
 import { calm, type Profile } from './profile.js';
+import { replaceByHand } from './replace-by-hand.js';
 import type { Replica } from './replica.js';
-import { World } from './world.js';
+import { mutateDiscovery, World, type WorldOptions } from './world.js';
 
 async function startWorld(profile: Partial<Profile> = {}): Promise<World> {
   const world = new World({ seed: 1, profile: { ...calm, ...profile } });
@@ -107,4 +109,113 @@ test('a repaired member whose disk returns to before the repair joins as a new m
   await world.until('it has joined again', () => isRepaired(survivor));
   assert.equal(survivor.serving?.clusterId, clusterId);
   assert.notEqual(survivor.serving.memberId, memberId);
+});
+
+/** Three of five voters are lost. One survivor has moved, and one has a lost voter's address. */
+async function startAtTheAddressOfALostMember({ isHidden = false } = {}) {
+  const world = await startWorld({ voters: 5, replicas: 5 });
+  await world.pass(2_000);
+  const [moved, peer, ...lost] = world.replicas as [Replica, Replica, ...Replica[]];
+  for (const replica of world.replicas) replica.crash();
+  const listedUrl = moved.url;
+  while (moved.url === listedUrl) moved.changeAddress();
+  for (const replica of lost) world.delete(replica);
+  while (peer.url !== lost[0]!.url) peer.changeAddress();
+  if (isHidden) moved.hiddenUrls.add(peer.url);
+  world.launch();
+  await world.pass(5_000);
+  const member = moved.serving!;
+  const refusal = async () => (await world.finish('a plan', member.repair.plan())).refusal;
+  return { world, reporter: member.reporter, peerId: peer.process!.id, refusal };
+}
+
+test('a member that has moved can repair although a peer has the address of a lost member', async () => {
+  const { reporter, refusal } = await startAtTheAddressOfALostMember();
+  assert.equal(reporter.isolation, undefined);
+  assert.equal(await refusal(), '');
+});
+
+test('a member that has moved cannot repair while such a peer does not report its status', async () => {
+  const { world, reporter, refusal } = await startAtTheAddressOfALostMember();
+  override(reporter, 'ask', () => async () => undefined);
+  await world.until('the finding', () => reporter.isolation !== undefined);
+  assert.match(await refusal(), /cannot find these running members through --join: r2/);
+});
+
+test('a member that has moved cannot repair while its discovery lacks such a peer', async () => {
+  const { world, reporter, peerId, refusal } = await startAtTheAddressOfALostMember({
+    isHidden: true,
+  });
+  const running = await world.finish('a survey', reporter.askUndiscovered());
+  assert.deepEqual(running, [{ id: peerId, isDiscovered: false }]);
+  assert.match(await refusal(), /cannot find these running members through --join: r2/);
+});
+
+test('a replica may bootstrap if its cluster was declared lost while it asked to join', async () => {
+  const world: World = new World({
+    seed: 1,
+    profile: calm,
+    mutatePorts(ports, replica) {
+      override(ports.network, 'admit', (admit) => (...request) => {
+        for (const member of members) world.delete(member);
+        replica.forgetCluster();
+        return admit(...request);
+      });
+      return ports;
+    },
+  });
+  const members = world.add(3);
+  await world.untilReady();
+  const { clusterId } = members[0]!.serving!;
+  const [joining] = world.add(1) as [Replica];
+  await world.until('the loss of the cluster', () => world.replicas.length === 1);
+  world.add(2);
+
+  await world.untilReady();
+  assert.notEqual(joining.serving!.clusterId, clusterId);
+});
+
+/** A static member has lost its disk, and has taken its ID again. It is cut off from its peers. */
+async function startWithAReusedId() {
+  // The peers answer as if they had missed the first start of each member.
+  const mutatePorts: WorldOptions['mutatePorts'] = mutateDiscovery(({ describe }) => ({
+    async describe(url) {
+      const { cluster, ...answer } = await describe(url);
+      const members = cluster?.members.map((member) => ({ ...member, name: '' })) ?? [];
+      return { ...answer, cluster: cluster && { ...cluster, members } };
+    },
+  }));
+  const world = new World({ seed: 1, profile: { ...calm, isStatic: true }, mutatePorts });
+  const [first, second, emptied] = world.addListed(0) as [Replica, Replica, Replica];
+  await world.untilReady();
+  const { id, cluster } = emptied.process!;
+  for (const replica of world.replicas) replica.clusterState = 'existing';
+  emptied.crash();
+  emptied.loseData();
+  emptied.launch();
+  await world.until('it has its ID again', () => emptied.process?.id === id);
+  world.links.split([emptied.index]);
+  void world.spawn(replaceByHand(world, () => cluster.latestDescendant));
+  return { world, first, second, emptied, id };
+}
+
+test('a static member that is refused after the loss of its disk can be replaced', async () => {
+  const { world, emptied, id } = await startWithAReusedId();
+  world.heal();
+  await world.until('its replacement', () => emptied.isReady);
+  assert.notEqual(emptied.serving!.memberId, id);
+});
+
+test('a static member that has lost its disk stops beside a repaired cluster', async () => {
+  const { world, first, second, emptied } = await startWithAReusedId();
+  emptied.pause();
+  second.crash();
+  first.repair();
+  world.phase = 'healed';
+  const isRepaired = ({ isReady, process }: Replica) => isReady && !!process?.cluster.parent;
+  await world.until('the repair', () => isRepaired(first) && isRepaired(second));
+
+  world.heal();
+  await world.until('its stop', () => emptied.status === 'down');
+  await world.until('its replacement', () => isRepaired(emptied));
 });

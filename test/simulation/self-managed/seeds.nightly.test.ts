@@ -51,9 +51,6 @@ test('status warns of a new cluster that has kept too few voters, and its advice
   assert.equal(world.leader?.serving?.consensus.configuration.voters.length, 5);
 });
 
-test('a replica may bootstrap if its cluster was declared lost while it asked to join', () =>
-  runSelfManagedSeed({ seed: 2900000231 }));
-
 test('without zones, a recovery may not take as long as the wait for a zone', async () => {
   const world = new World({ seed: 1, profile: calm });
   const [slow] = world.add(3);
