@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { getEventListeners } from 'node:events';
 import { test, type TestContext } from 'node:test';
 import { getHeapCodeStatistics } from 'node:v8';
+import { Client } from '@grpc/grpc-js';
 import { GrpcChannel } from '../../../src/client/grpc-channel.js';
 import { type Coordinator, createCoordinator, RemoteClient } from '../../../src/etcd.js';
 import { until } from '../../support/until.js';
@@ -21,6 +22,8 @@ const MAX_STALLS = 3;
 // These two are not imported, so that a change of the client cannot loosen the check.
 const RESETS_PER_CONNECTION = 100;
 const WATCH_IDLE_MS = 500;
+/** The client waits twice as long before it resets a cancelled call. A stall only adds to that. */
+const EARLY_RESET_MS = 500;
 /** The end of the frame with which Node.js gives up a connection: GOAWAY, ENHANCE_YOUR_CALM. */
 const GOAWAY = Buffer.from('070000000000' + '00000000' + '0000000b', 'hex');
 const GAUGES = [
@@ -57,6 +60,7 @@ export function repeat(times: number, cases: Cases, mayReconnect = false): void 
       // On a slow machine, a release can time out, and the client then looks for another member.
       const searches = t.mock.method(GrpcChannel.prototype, 'reconnect').mock;
       const slowSharedGets = countSlowSharedGets(t);
+      const earlyResets = countEarlyResets(t);
       const client = new RemoteClient({
         endpoints: [balancer.endpoint],
         commandTimeoutMs: TIMEOUT_MS,
@@ -99,6 +103,9 @@ export function repeat(times: number, cases: Cases, mayReconnect = false): void 
           replaced <= resets / RESETS_PER_CONNECTION,
           `${replaced} new connections, but at most ${resets} expected resets`,
         );
+        // A stall can also delay a shared get whose timer is already running.
+        const early = idleResets + slowSharedGets() + MAX_STALLS;
+        assert.ok(earlyResets() <= early, `${earlyResets()} early resets, but at most ${early}`);
       }
     });
   }
@@ -119,6 +126,28 @@ function countSlowSharedGets(t: TestContext): () => number {
     return unary.call(this, call, request);
   };
   t.after(() => (GrpcChannel.prototype.unary = unary));
+  return () => count;
+}
+
+/** Counts the calls that are reset soon after their start, which a late response cannot explain. */
+function countEarlyResets(t: TestContext): () => number {
+  let count = 0;
+  for (const name of ['makeUnaryRequest', 'makeBidiStreamRequest'] as const) {
+    const start = Reflect.get(Client.prototype, name);
+    Reflect.set(Client.prototype, name, function (this: Client, ...request: unknown[]) {
+      const startedAt = performance.now();
+      const call = Reflect.apply(start, this, request) as { cancel: () => void };
+      const cancel = call.cancel.bind(call);
+      call.cancel = () => {
+        if (performance.now() - startedAt < EARLY_RESET_MS) count++;
+        // The client cancels each call twice.
+        call.cancel = cancel;
+        cancel();
+      };
+      return call;
+    });
+    t.after(() => Reflect.set(Client.prototype, name, start));
+  }
   return () => count;
 }
 
