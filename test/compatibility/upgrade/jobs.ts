@@ -2,23 +2,29 @@ import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { pathToFileURL } from 'node:url';
-import * as current from '../../../src/client.js';
+import * as current from '../../../src/etcd.js';
+import { thisProcess } from '../../../src/lib/this-process.js';
 import { until } from '../../support/until.js';
 import { Cluster } from '../../system/cluster/harness.js';
 import { every, Log } from '../../unit/coordination/support.js';
 
+const TICK_MS = 200;
+
 /** @param directory the build of the earlier release */
 export function upgradeJobs(directory: string): void {
   void test('a job repeats no tick while its library is upgraded and rolled back', async (t) => {
-    const entry = pathToFileURL(join(directory, 'dist/esm/client.js'));
+    const entry = pathToFileURL(join(directory, 'dist/esm/etcd.js'));
     const earlier = (await import(entry.href)) as typeof current;
     const cluster = await Cluster.start({ program: 'raftkv', members: 1 });
     t.after(() => cluster.destroy());
     const logger = new Log();
     const ticks: number[] = [];
-    const start = async ({ connect }: typeof current) => {
-      const coordinator = await connect({ endpoints: cluster.endpoints, logger });
-      const schedule = connect === current.connect ? { everyMs: 200 } : every(200);
+    const process = { ...thisProcess(), unixMs: heldWallClock(ticks) };
+    const start = async (library: typeof current) => {
+      const client = new library.RemoteClient({ endpoints: cluster.endpoints });
+      const coordinator = library.createCoordinator({ client, ownsClient: true, logger, process });
+      await coordinator.status();
+      const schedule = library === current ? { everyMs: TICK_MS } : every(TICK_MS);
       coordinator.job('j', schedule, ({ tick }) => ticks.push(tick.getTime()));
       return coordinator;
     };
@@ -35,12 +41,29 @@ export function upgradeJobs(directory: string): void {
     }
     await untilMoreTicks();
     await running.close();
-    assert.deepEqual(ticks, [...new Set(ticks)].sort());
-    // A busy machine can need longer for a tick than the interval.
-    const overdue = 'a running tick delays the next one';
     assert.deepEqual(
-      logger.lines.filter(({ err, message }) => err && message !== overdue),
+      ticks,
+      ticks.map((_, index) => ticks[0]! + index * TICK_MS),
+    );
+    assert.deepEqual(
+      logger.lines.filter(({ err }) => err),
       [],
     );
   });
+}
+
+/**
+ * A wall clock that stops half an interval after a tick is due, until that tick has begun. So no
+ * tick may be overdue or skipped, however slow the machine is.
+ */
+function heldWallClock(ticks: readonly number[]): () => number {
+  let firstReadAt: number | undefined;
+  let heldMs = 0;
+  return () => {
+    const now = Date.now();
+    firstReadAt ??= now;
+    const limit = (ticks.at(-1) ?? firstReadAt) + 1.5 * TICK_MS;
+    heldMs = Math.max(heldMs, now - limit);
+    return now - heldMs;
+  };
 }
