@@ -56,7 +56,7 @@ test('rounds on a busy host are left out, unless no round was quiet', async () =
   };
   assert.deepEqual(await measure([0, 3, 2]), [
     [0, 2],
-    'Medians of 2 quiet round(s). CPU time withheld: 0 %, 3 % (busy), 2 %.',
+    'Medians of 2 round(s). CPU time withheld: 0 %, 3 % (busy), 2 %.',
   ]);
   assert.deepEqual(await measure([9, 3]), [
     [0, 1],

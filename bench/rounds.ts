@@ -1,5 +1,4 @@
 import { readProc, sum } from './contestants.js';
-import { formatNumber } from './report.js';
 
 /** For each row of a table, its values. */
 export type Rows = Map<string, number[]>;
@@ -30,7 +29,8 @@ export async function runRounds(
     const ticks = readTicks().map((after, state) => after - before[state]!);
     const percent = (100 * ticks.at(-1)!) / sum(ticks);
     const isBusy = percent > MAX_WITHHELD_PERCENT;
-    const withheld = `${formatNumber(Math.round(10 * percent) / 10)} %${isBusy ? ' (busy)' : ''}`;
+    const figure = Number.isNaN(percent) ? 'unknown' : `${Math.round(10 * percent) / 10} %`;
+    const withheld = isBusy ? `${figure} (busy)` : figure;
     console.error(`round ${round + 1} of ${count}: the host withheld ${withheld}`);
     rounds.push({ isBusy, withheld, tables: results.map(({ rows }) => new Map(rows)) });
   }
@@ -43,7 +43,7 @@ export async function runRounds(
       rows.set(row, [...(rows.get(row) ?? []), ...values]);
     }
   }
-  const kind = quiet.length > 0 ? 'quiet' : 'BUSY';
+  const kind = quiet.length > 0 ? 'round(s)' : 'BUSY round(s)';
   const withheld = rounds.map((round) => round.withheld).join(', ');
-  return `Medians of ${kept.length} ${kind} round(s). CPU time withheld: ${withheld}.`;
+  return `Medians of ${kept.length} ${kind}. CPU time withheld: ${withheld}.`;
 }

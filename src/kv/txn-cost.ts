@@ -261,7 +261,11 @@ class ValueReads {
     if (countOnly || (keysOnly && !readsAll)) return 0;
     const maxValues = limit > 0 && !readsAll ? limit : Infinity;
     const bytes = this.#bytesIn(range, revision > 0 ? revision : Infinity, maxValues);
-    if (readsAll) this.sortedBytes = Math.max(this.sortedBytes, bytes);
+    if (readsAll) {
+      // A scan with a limit keeps about twice that many values.
+      const keptBytes = limit > 0 ? 2 * (limit + 1) * this.records.largestBytes : Infinity;
+      this.sortedBytes = Math.max(this.sortedBytes, Math.min(bytes, keptBytes));
+    }
     return bytes;
   }
 

@@ -143,6 +143,7 @@ const VOTER_FINDINGS: readonly string[] = [
   'VOTER_CUT_OFF',
   'VOTER_STALLED',
   'VOTERS_DISCONNECTED',
+  'DIVERGED',
 ] satisfies FindingCode[];
 
 /** Whether this member can be stopped now, for example for a restart, without losing the quorum. */

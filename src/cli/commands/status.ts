@@ -111,10 +111,19 @@ export const status = defineCommand({
       ...one,
       memberIds: one.memberIds.map(formatId),
     }));
+    // Some members get no finding, such as a learner that is joining.
+    const errors = views
+      .filter(
+        ({ id, error }) => error && !verdict.findings.some((one) => one.memberIds.includes(id)),
+      )
+      .map((view) => `${shownName(view)}: ${view.error}`);
     await writeResult(
       globals,
       { serves, members: rows, state, tolerance, wantedVoters, zones, findings },
-      [...(await tableLines(rows)), ...findings.map(findingText).flatMap(wrappedLines)],
+      [
+        ...(await tableLines(rows)),
+        ...[...findings.map(findingText), ...errors].flatMap(wrappedLines),
+      ],
     );
     return EXIT_CODES[summary.severity] ?? ExitCode.unhealthy;
   },

@@ -149,7 +149,7 @@ function* backups({ reports }: Reports): Generator<Finding> {
 }
 
 /**
- * Reports the problems of individual members. They have no remedy if the cluster has lost its
+ * Reports the problems of individual members. Most have no remedy if the cluster has lost its
  * majority, because no member can be replaced or removed then, and the summary of the cluster's
  * health already gives the remedy.
  */

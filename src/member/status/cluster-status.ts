@@ -218,7 +218,8 @@ export class StatusReporter {
   async callVoters(): Promise<MemberStatus> {
     const { otherVoters } = this.context.consensus;
     const answers = await Promise.all(otherVoters.map((id) => this.ask(id)));
-    return { ...this.describe(), disconnectedIds: otherVoters.filter((_, at) => !answers[at]) };
+    const silentIds = otherVoters.filter((_, at) => !answers[at]);
+    return { ...this.describe(), disconnectedIds: [...this.disconnectedIds, ...silentIds] };
   }
 
   /** Asks a peer about the work of its application. Undefined if the peer does not answer. */

@@ -93,6 +93,8 @@ test('the caller gets an error for a response above the limit', options, async (
   // Every member would hold these values, and again after each restart.
   const sorting = { request_range: { ...all, keys_only: true, sort_target: 4 } };
   await assert.rejects(member.call(methods.txn, { success: [PUT, sorting] }), /is too large/);
+  const first = { request_range: { ...sorting.request_range, limit: 1 } };
+  await member.call(methods.txn, { success: [PUT, first] });
   let listed = 0;
   for await (const { kvs } of pagesOf(client, 'k', { rangeEnd: 'l' })) listed += kvs.length;
   assert.equal(listed, 50);

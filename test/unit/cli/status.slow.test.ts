@@ -96,6 +96,20 @@ for (const [bootstrap, remedy, otherRemedy] of [
   });
 }
 
+test('status says why a stopped learner does not answer', options, async (t) => {
+  const cluster = await Cluster.start({
+    program: 'raftkv',
+    members: 2,
+    bootstrap: 'join',
+    extraArgs: ['--voters=1'],
+  });
+  t.after(() => cluster.destroy());
+  const [learner] = await cluster.followers();
+  await learner!.terminate();
+  const { stdout } = await command(['status', `--endpoints=${cluster.endpoints.join()}`]);
+  assert.equal(stdout.match(/connection refused/g)?.length, 1, stdout);
+});
+
 const { place, start } = daemons();
 
 test('status and doctor behind a forwarded port, while members fail', options, async () => {
