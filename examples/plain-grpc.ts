@@ -1,6 +1,6 @@
 /*
  * Puts and gets a key with a standard gRPC client and the shipped .proto files, without raftkv's
- * library. Start a cluster with `npm start`.
+ * library. It is an ES module. Start a cluster with `npm start`.
  * Then run in a second terminal: npx tsx examples/plain-grpc.ts
  */
 import { fileURLToPath } from 'node:url';
