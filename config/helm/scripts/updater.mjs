@@ -25,9 +25,11 @@ const SET = `/apis/apps/v1/namespaces/${UPDATER_NAMESPACE}/statefulsets/${UPDATE
 
 /**
  * `checked` is the latest generation of the StatefulSet that has passed the configuration check.
- * `completed` is the latest generation that all pods run.
+ * `evicted` is the latest generation for which a pod was evicted. `completed` is the latest
+ * generation that all pods run.
  */
 let checked = 0;
+let evicted = 0;
 let completed = 0;
 let isComplete = false;
 /** Maps the UID of each pod that is down to the time when it was first seen down. */
@@ -103,6 +105,11 @@ async function canBeSpared({ name, podIP }) {
   return false;
 }
 
+async function canEachBeSpared(pods) {
+  for (const pod of pods) if (!(await canBeSpared(pod))) return false;
+  return true;
+}
+
 /** Returns a `Pod` of plan.mjs, with its `uid`, `podIP` and `downSince`. */
 async function observe(name, set) {
   const pod = await callApi('GET', `${OBJECTS}/pods/${name}`).catch((error) => {
@@ -138,7 +145,11 @@ async function update(set) {
   downSince = new Map(pods.map((pod) => [pod.uid, pod.downSince]));
   const { remove, evict, wait } = nextStep(pods, set.status.replicas > set.spec.replicas);
   if (wait) log(`waiting: ${wait}`);
-  if (!remove && !evict) return !wait;
+  if (!remove && !evict) {
+    if (wait) return false;
+    // DNS can hide new pods from each other for a while, and the cluster tolerates no failure then.
+    return evicted !== set.metadata.generation || canEachBeSpared(pods);
+  }
   if (evict && !(await canBeSpared(evict))) return false;
   // Another upgrade may have begun while the probes were running, so read the StatefulSet again.
   const { metadata, spec } = await callApi('GET', SET);
@@ -157,6 +168,7 @@ async function update(set) {
       metadata: { name },
       deleteOptions: { preconditions: { uid } },
     });
+    evicted = metadata.generation;
     log(`replacing ${name}`);
   }
   return false;
