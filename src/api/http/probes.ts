@@ -151,8 +151,8 @@ async function canStop(member: MemberApi): Promise<PageContent> {
   const members = await member.reporter.describeMembers();
   const { serves, summary, findings } = judge(members);
   const causes = findings.filter(({ code }) => VOTER_FINDINGS.includes(code)).map(findingText);
-  const state = [summary.message, ...causes].join('; ');
-  if (!serves) return { status: 503, text: `${state}\n` };
+  const refuse = (reason: string) => ({ status: 503, text: `${[reason, ...causes].join('; ')}\n` });
+  if (!serves) return refuse(summary.message);
   const sets = votersAmong(members).map((set) => set.map(({ id }) => id));
   const otherIds = members
     .filter(
@@ -165,8 +165,7 @@ async function canStop(member: MemberApi): Promise<PageContent> {
   if (isTooSmall || (await member.reporter.confirmMajority(sets, otherIds))) {
     return { status: 200, text: 'ok\n' };
   }
-  const reason = 'too few other voters are healthy, connected to each other, and not stopping';
-  return { status: 503, text: `${reason}; ${state}\n` };
+  return refuse('too few other voters are healthy, connected to each other, and not stopping');
 }
 
 /**
