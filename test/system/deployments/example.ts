@@ -55,6 +55,8 @@ describe('examples/kubernetes/api.yaml', () => {
       kubectl label namespace default pod-security.kubernetes.io/enforce=restricted`);
     await api.run(commands?.join('\n') ?? assert.fail('the manifest has no commands'));
     await setFlag(await settled());
+    // A new service has no route until the proxy has noticed its first ready pod.
+    await eventually(async () => assert.ok((await fetch(`${SERVICE}/readyz`)).ok));
   });
 
   test('a rollout fails no request', async (t) => {
