@@ -31,6 +31,9 @@ export class BufferPool {
  * Returns `bytes`, or a copy if they would keep a much larger buffer in memory, such as a block of
  * Node's shared pool. Use it for bytes that wait for as long as a client chooses.
  */
-export function unpooled(bytes: Uint8Array): Uint8Array {
-  return bytes.buffer.byteLength <= 2 * bytes.length ? bytes : new Uint8Array(bytes);
+export function unpooled<T extends Uint8Array>(bytes: T): T | Buffer {
+  if (bytes.buffer.byteLength <= 2 * bytes.length) return bytes;
+  const copy = Buffer.allocUnsafeSlow(bytes.length);
+  copy.set(bytes);
+  return copy;
 }

@@ -1,4 +1,5 @@
 import { CALL_BYTES } from '../../admission/memory-budget.js';
+import { unpooled } from '../../lib/buffer-pool.js';
 import { asError } from '../../lib/errors.js';
 import type { MemberApi } from '../../member/api.js';
 import { KVService, RangeRequest } from '../../rpc/generated/etcdserverpb.js';
@@ -225,7 +226,7 @@ export class Interceptors {
 function withoutPadding({ service, request: type }: Method, request: Buffer): Buffer {
   if (request.length <= CALL_BYTES || service === KVService.Put.service) return request;
   try {
-    return type.encode(type.decode(request));
+    return unpooled(type.encode(type.decode(request)));
   } catch (error) {
     if (error instanceof MalformedMessageError) return request; // the handler reports it
     throw error;
