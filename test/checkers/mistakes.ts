@@ -66,9 +66,8 @@ export const MISTAKES: Record<string, Mistake> = {
     file: LIBRARY,
     code: 'VALID_FRACTION = 0.9',
     replacement: '$& * 3',
-    // The application does not own anything at every moment.
-    command: ['recipes', ...Array<string>(3).fill('--fault=cut off an application')],
-    verdict: /Illegal/,
+    command: ['recipes', '--fault=cut off an application'],
+    verdict: /election: Illegal/,
   },
   'unfenced-writes': {
     description: 'a transaction does not check the fencing token',

@@ -156,11 +156,18 @@ async function useReadWriteLock(client: number): Promise<void> {
   else await hold(begun, await lock.read(lockOptions()), MAX_READERS);
 }
 
+/** From one SIGHUP to the next, the application does not resign. */
+let mustLead = false;
+process.on('SIGHUP', () => (mustLead = !mustLead));
+
 async function useElection(client: number): Promise<void> {
   const begun = begin('election', client);
   const candidate = await new Promise<library.Candidate>((resolve, reject) => {
     const work = async (term: library.LeaderTerm) => {
-      await own(begun, term);
+      await own(begun, term, 1, async () => {
+        while (mustLead) await sleep(POLL_MS);
+        await c.get('work');
+      });
       // After a lost term, the candidate must campaign again by itself.
       if (!term.signal.aborted) resolve(campaign);
     };

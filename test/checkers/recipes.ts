@@ -145,7 +145,14 @@ function faultsOf(applications: readonly Application[], testbed: Testbed): Fault
       await application.progress();
       await sleep(OUTAGE_MS);
     },
-    'cut off an application': cutOff,
+    async 'cut off an application'() {
+      // It first wins the election, because it might otherwise own nothing.
+      const application = pick(applications);
+      application.process.signal('SIGHUP');
+      await application.progress();
+      await testbed.network.cutOff(application.process, OUTAGE_MS);
+      application.process.signal('SIGHUP');
+    },
     async 'cut off an application and the leader'() {
       const leader = await testbed.leader();
       await Promise.all([cutOff(), testbed.network.cutOff(leader, 2 * OUTAGE_MS)]);
