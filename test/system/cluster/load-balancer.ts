@@ -9,12 +9,12 @@ import { freePort } from './ports.js';
  * @param onSent receives what the clients send
  */
 export async function loadBalancer(endpoints: readonly string[], onSent?: (bytes: Buffer) => void) {
-  const sockets: Socket[] = [];
+  const sockets = new Set<Socket>();
+  let accepted = 0;
   const server = createServer({ noDelay: true }, (client) => {
-    const { hostname: host, port } = new URL(
-      `tcp://${endpoints[sockets.length % endpoints.length]}`,
-    );
-    sockets.push(client);
+    const { hostname: host, port } = new URL(`tcp://${endpoints[accepted++ % endpoints.length]}`);
+    sockets.add(client);
+    client.once('close', () => sockets.delete(client));
     if (onSent) client.on('data', onSent);
     pipeline(client, connect({ host, port: Number(port), noDelay: true }), client, () =>
       client.destroy(),
@@ -24,8 +24,10 @@ export async function loadBalancer(endpoints: readonly string[], onSent?: (bytes
   await once(server.listen(port, '127.0.0.1'), 'listening');
   return {
     endpoint: `127.0.0.1:${port}`,
-    /** All connections so far, including closed ones. */
+    /** The open connections. Closed ones are not kept, because they would look like a leak. */
     sockets,
+    /** The number of connections so far. */
+    accepted: () => accepted,
     close: async () => {
       for (const socket of sockets) socket.destroy();
       await once(server.close(), 'close');

@@ -58,7 +58,7 @@ export function repeat(times: number, cases: Cases, mayReconnect = false): void 
         assert.ok(!sent.includes(GOAWAY), 'the connection has died'),
       );
       // On a slow machine, a release can time out, and the client then looks for another member.
-      const searches = t.mock.method(GrpcChannel.prototype, 'reconnect').mock;
+      const searches = countSearches(t);
       const slowSharedGets = countSlowSharedGets(t);
       const earlyResets = countEarlyResets(t);
       const client = new RemoteClient({
@@ -92,13 +92,12 @@ export function repeat(times: number, cases: Cases, mayReconnect = false): void 
       await until('no lease is left', () => areZero(cluster, GAUGES));
       assert.deepEqual(unexpectedLines(logger), []);
       await client.put('alive', '');
-      const open = () => balancer.sockets.filter(({ destroyed }) => !destroyed);
-      await until('one connection is open', () => open().length === 1);
-      if (!mayReconnect && searches.callCount() === 0) {
+      await until('one connection is open', () => balancer.sockets.size === 1);
+      if (!mayReconnect && searches() === 0) {
         const idleResets = await maxIdleResets(cluster, performance.now() - startedAt);
         // A cancelled call is also reset if a stall delays its response.
         const resets = idleResets + slowSharedGets() + MAX_STALLS * CALLERS;
-        const replaced = balancer.sockets.length - 1;
+        const replaced = balancer.accepted() - 1;
         assert.ok(
           replaced <= resets / RESETS_PER_CONNECTION,
           `${replaced} new connections, but at most ${resets} expected resets`,
@@ -111,12 +110,23 @@ export function repeat(times: number, cases: Cases, mayReconnect = false): void 
   }
 }
 
+/** Counts the searches for another member. A mock would keep every call in memory. */
+function countSearches(t: TestContext): () => number {
+  const reconnect = Reflect.get(GrpcChannel.prototype, 'reconnect');
+  let count = 0;
+  GrpcChannel.prototype.reconnect = function (onReplaced, holdMs) {
+    count++;
+    reconnect.call(this, onReplaced, holdMs);
+  };
+  t.after(() => (GrpcChannel.prototype.reconnect = reconnect));
+  return () => count;
+}
+
 /**
  * Counts the shared gets that the client resets because they are slow. On a busy machine, this
  * happens to the lookup of a lock's holder, which has a short timeout of its own.
  */
 function countSlowSharedGets(t: TestContext): () => number {
-  // A mock would keep every call in memory.
   const unary = Reflect.get(GrpcChannel.prototype, 'unary');
   let count = 0;
   GrpcChannel.prototype.unary = function (call, request) {
