@@ -72,6 +72,10 @@ static void *supervise(void *unused) {
   }
 }
 
+// If the parent is killed before its child calls exec, the child's copy of the listener would keep
+// the child waiting for an answer forever.
+static void close_listener(void) { close(listener); }
+
 __attribute__((constructor)) static void install(void) {
   unsetenv("LD_PRELOAD");
   pattern = getenv("FAIL_PATHS");
@@ -80,6 +84,7 @@ __attribute__((constructor)) static void install(void) {
   // This thread starts before the filter is installed, so the filter does not apply to it.
   pthread_t thread;
   pthread_create(&thread, NULL, supervise, NULL);
+  pthread_atfork(NULL, NULL, close_listener);
   struct sock_filter filter[CALL_COUNT + 3] = {
       BPF_STMT(BPF_LD | BPF_W | BPF_ABS, 0),
       [CALL_COUNT + 1] = BPF_STMT(BPF_RET, SECCOMP_RET_ALLOW),
