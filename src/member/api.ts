@@ -32,7 +32,7 @@ export type { KvResult, MemberRecord };
 /** The public methods and properties of a class, as a type that a test double can implement. */
 type Public<Part> = Pick<Part, keyof Part>;
 
-export type AuthApi = Public<MemberAuth>;
+export type AuthApi = Omit<MemberAuth, 'isOutdated'>;
 
 /**
  * The interface through which the gRPC services, the HTTP pages, the metrics and an embedding
@@ -110,7 +110,10 @@ export interface MemberApi {
    * @param encoded the encoded form of `request`, which is written to the log
    */
   txn(request: TxnRequest, encoded: Uint8Array, call: RequestContext, done: Done<KvResult>): void;
-  /** Resolves when this member has applied everything that was committed before the call. */
+  /**
+   * Resolves when this member has applied everything that was committed before the call. Rejects if
+   * the caller has lost the permission for its method by then.
+   */
   linearizableRead(call?: RequestContext): Promise<void>;
 
   /**

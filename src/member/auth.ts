@@ -82,6 +82,17 @@ export class MemberAuth {
     this.#searchedIndex = readIndex;
     return this.#foundIndex > applied;
   }
+
+  /**
+   * Whether a request that this leader executes itself was authorized against other users than the
+   * current ones. Its sender must then catch up and check the permission again.
+   *
+   * @param version the sender's `AuthView.version`. It is 0 if the request needs no permission, or
+   *   if the sender is older than 1.0.0-rc.4
+   */
+  isOutdated(version: number): boolean {
+    return version !== 0 && this.view.isEnabled && version !== this.view.version;
+  }
 }
 
 /**

@@ -21,6 +21,7 @@ export interface RequestContext extends RequestProgress {
   /** See `CallContext`. */
   readonly unreadMs?: number;
   readonly isFlooding?: boolean;
+  readonly reauthorize?: (() => Promise<void>) | undefined;
   /** Absent if the request comes from the member itself, not from a client. */
   readonly budget?: CallBudget;
   /** Present only while the call is being traced. It is called with the name of each step. */

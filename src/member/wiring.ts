@@ -121,11 +121,12 @@ export function wire(
   const proposer = new Proposer(context, node, pending, noSpaceAlarm, durations);
   const barrier = new ReadBarrier(context, node, applier.waiters);
   const queries = new Queries(context, applier, barrier, durations);
+  const auth = new MemberAuth(context, tokens);
 
   // Leases
 
   const checkpoints = new Checkpoints(context, propose);
-  const lessor = new Lessor(context, barrier, checkpoints, propose);
+  const lessor = new Lessor(context, barrier, auth, checkpoints, propose);
   kv().leases.onGranted = (lease) => lessor.start(lease);
   const leases = new Leases(context, node, lessor, barrier, queries, propose);
 
@@ -133,7 +134,14 @@ export function wire(
 
   const knownMembers = new KnownMembers(context, raftStore, fail, environment.onPeers);
   const isMovingVotes = (): boolean => autopilot?.isMovingVotes ?? false;
-  const queue = new ReconfigurationQueue(context, node, applier, isMovingVotes, confirmMajority);
+  const queue = new ReconfigurationQueue(
+    context,
+    node,
+    applier,
+    auth,
+    isMovingVotes,
+    confirmMajority,
+  );
   const membership = new Membership(context, node, pending, barrier, queue, leave);
   const identity = new MemberIdentity(context, raftStore, node, knownMembers, leave, onDivergence);
   const autopilot = local.selfManagement && new Autopilot(context, node, queue);
@@ -296,7 +304,7 @@ export function wire(
     corruption,
     repair,
     reporter,
-    auth: new MemberAuth(context, tokens),
+    auth,
     peerHandler: { ...node.peerHandler, callPeer },
     meters: {
       requests: durations,

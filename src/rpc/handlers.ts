@@ -155,6 +155,11 @@ export interface CallContext extends RequestProgress {
    * For in-process calls it is set from the start.
    */
   caller?: Credentials | null;
+  /**
+   * Checks the call again if users or roles have changed since it was authorized, and rejects if it
+   * is no longer allowed. `Authorizer` sets this field, and explains when it must be called.
+   */
+  reauthorize?: (() => Promise<void>) | undefined;
   readonly budget: CallBudget;
   /** Present only while the call is being traced. It is called with the name of each step. */
   onStep?: (step: string) => void;

@@ -202,6 +202,7 @@ export function likelyRequest(
         bootId: near(1),
         sequence: near(random.below(99)),
         isRepeated: random.chance(0.3),
+        authVersion: random.below(3),
         change: memberChangeMessage(likelyChange(random)),
       };
       return { ...sender, request: { case: 'memberChange', value } };

@@ -1,12 +1,13 @@
 import { KvError, userEmpty } from '../../kv/errors.js';
 import type { Logger } from '../../lib/logger.js';
 import type { Credentials, MemberApi } from '../../member/api.js';
+import { KVService } from '../../rpc/generated/etcdserverpb.js';
 import type { CallContext, CallStatus } from '../../rpc/handlers.js';
 import type { Method } from '../../rpc/service.js';
 import { LoginQueue, type WaitingCall } from '../auth/login-queue.js';
 import { SharedReads } from '../auth/shared-reads.js';
 import type { TokenScheme } from '../auth/simple-tokens.js';
-import { INVALID_AUTH_TOKEN, toStatus } from '../errors.js';
+import { INVALID_AUTH_TOKEN, StatusError, toStatus } from '../errors.js';
 
 /**
  * Metadata keys in which etcd's clients send their token. The first one that is present is used.
@@ -29,6 +30,16 @@ type Decision = CallStatus | null | Promise<CallStatus | null>;
 /**
  * Authenticates callers, and checks that they have the rights that a method's `access` option
  * requires.
+ *
+ * The rule: a permission is checked against users that are at least as new as the data that the
+ * call reads or changes. The check at the start of a call is not enough, because this member may
+ * have missed a change of the users, and may catch up while the call waits. Therefore:
+ *
+ * - The state machine checks requests for keys, and all commands, when it executes them.
+ * - Other calls are checked again by `call.reauthorize`, after each linearizable read and before a
+ *   read-only method responds.
+ * - The leader executes membership changes and lease renewals only if they were checked against its
+ *   own version of the users (`MemberAuth.isOutdated`).
  */
 export class Authorizer {
   /** The calls that wait until this member has applied a change of users or roles. */
@@ -95,17 +106,37 @@ export class Authorizer {
     waiting: WaitingCall,
     access = method.access,
   ): Decision {
+    if (access !== 'ANYBODY' && method.service !== KVService.Put.service) {
+      call.reauthorize = this.#secondCheck(access, call, known, waiting);
+    }
     // A call normally waits until the member has applied pending changes of users and roles.
     // Diagnostic calls skip this wait, so that the member can report its status even when it cannot
     // apply entries.
     const isDiagnostic = method.local && access !== 'ROOT';
-    if (isDiagnostic || !this.member.auth.isBehind) {
+    // The state machine does not know tokens, so it would execute an administrative command whose
+    // token was revoked without this member's knowledge.
+    const mustConfirmToken = access === 'ROOT' && !method.local && readToken(call) !== undefined;
+    if (isDiagnostic || !(mustConfirmToken || this.member.auth.isBehind)) {
       return this.#decide(access, call, known, waiting);
     }
     return this.#waiting
       .run(waiting, this.#reads.fromNow())
       .then(() => this.#decide(access, call, known, waiting))
       .catch((thrown: unknown) => toStatus(thrown, this.logger));
+  }
+
+  #secondCheck(
+    access: Access,
+    call: CallContext,
+    known: Credentials | null | undefined,
+    waiting: WaitingCall,
+  ): () => Promise<void> {
+    const { version } = this.member.auth.view;
+    return async () => {
+      if (this.member.auth.view.version === version) return;
+      const refusal = await this.#decide(access, call, known, waiting);
+      if (refusal) throw new StatusError(refusal);
+    };
   }
 
   #decide(
@@ -119,7 +150,7 @@ export class Authorizer {
       return null;
     }
     if (known !== undefined) return this.#checkAccess(access, known);
-    const token = call.metadata(TOKEN) ?? call.metadata(AUTHORIZATION)?.replace(BEARER, '');
+    const token = readToken(call);
     if (token === undefined) {
       const user = this.usesCertificates ? call.peerCommonName : null;
       call.caller = user === null ? null : { user, revision: null };
@@ -149,6 +180,10 @@ export class Authorizer {
       throw error;
     }
   }
+}
+
+function readToken(call: CallContext): string | undefined {
+  return call.metadata(TOKEN) ?? call.metadata(AUTHORIZATION)?.replace(BEARER, '');
 }
 
 /**

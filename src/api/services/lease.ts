@@ -94,6 +94,7 @@ export function keepAliveStream(
     get caller() {
       return context.caller ?? null;
     },
+    reauthorize: async () => context.reauthorize?.(),
     budget: context.budget,
   };
 

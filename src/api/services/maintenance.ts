@@ -132,6 +132,8 @@ async function alarm(
   const { action, memberID: memberId, alarm: type } = request;
   const { maintenance } = member;
   if (action === AlarmAction.get) return encodeAlarms(maintenance.alarms(type));
+  // Like the methods that only root may call, confirm that the token has not been revoked.
+  if (call.caller?.isRevoked) await member.linearizableRead(call);
   member.auth.permissionsFor(call.caller ?? null)?.checkRoot();
   if (action === AlarmAction.activate && maintenance.alarms().length >= MAX_ALARMS) {
     throw new StatusError(TOO_MANY_REQUESTS);
@@ -182,7 +184,8 @@ export function snapshotHandler(
   logger: Logger,
 ): StreamHandler {
   const open = new CallerTree();
-  return responseStream(MaintenanceService.Snapshot, logger, async (_request, send, { budget }) => {
+  return responseStream(MaintenanceService.Snapshot, logger, async (_request, send, call) => {
+    const { budget } = call;
     // The last two of the MAX_SNAPSHOTS slots are reserved, so that one caller cannot take every
     // slot. A caller may use a reserved slot only if another caller has more than twice as many
     // downloads in progress as this caller.
@@ -192,7 +195,7 @@ export function snapshotHandler(
     usage.add(1);
     try {
       const isConfirmed = await catchUp(member, { budget });
-      await sendBackup(await member.openBackup(), isConfirmed, send);
+      await sendBackup(await member.openBackup(), isConfirmed, send, call);
     } finally {
       usage.release(1);
     }
@@ -223,9 +226,15 @@ async function catchUp(
  * database, not the SHA-256 checksum that follows them. The field is therefore already 0 in the
  * response that ends the database, although the checksum is still to come.
  */
-async function sendBackup(backup: Backup, isConfirmed: boolean, send: SendResponse): Promise<void> {
+async function sendBackup(
+  backup: Backup,
+  isConfirmed: boolean,
+  send: SendResponse,
+  call: CallContext,
+): Promise<void> {
   const fields = { version: ETCD_CLUSTER_VERSION, raftkvIsUnconfirmed: !isConfirmed };
   try {
+    await call.reauthorize?.();
     let bytes = await backup.nextChunk();
     let remainingBytes = bytes === null ? 0 : readDatabaseSize(bytes);
     for (; bytes !== null; bytes = await backup.nextChunk()) {

@@ -25,7 +25,7 @@ import {
 import type { MemberContext } from '../context.js';
 import { MemberError, stoppedError } from '../errors.js';
 import type { Queries, ReadBarrier } from '../requests/reads.js';
-import { ASK_AGAIN, type Lessor } from './lessor.js';
+import { ASK_AGAIN, AUTHORIZE_AGAIN, type Lessor } from './lessor.js';
 
 /** How often a member looks for expired leases and resends unanswered requests, in ms. */
 const LEASE_POLL_MS = 100;
@@ -103,7 +103,11 @@ export class Leases {
     // Only root may renew it, because otherwise any user could keep writes blocked.
     if (id === kv.restoreId) permissions?.checkRoot();
     const { revision } = kv;
-    return { ttlSeconds: await this.#askLeader({ id, isRenewal: true }, call), revision };
+    const authVersion = kv.auth.version;
+    const ttlSeconds = await this.#askLeader({ id, isRenewal: true, authVersion }, call);
+    if (ttlSeconds !== AUTHORIZE_AGAIN) return { ttlSeconds, revision };
+    await this.barrier.passed(call);
+    return this.keepAlive(id, call);
   }
 
   /** If `withKeys` is true, the caller needs read permission for the keys of the lease. */
@@ -112,7 +116,7 @@ export class Leases {
     withKeys: boolean,
     call: RequestContext = {},
   ): Promise<LeaseTimeToLive> {
-    const ttlSeconds = await this.#askLeader({ id, isRenewal: false }, call);
+    const ttlSeconds = await this.#askLeader({ id, isRenewal: false, authVersion: 0 }, call);
     await this.barrier.passed(call); // this member may lag behind the leader
     let grantedTtlSeconds = 0;
     const { revision, body: keys } = await this.queries.inSteps(call, function* (kv, budget) {

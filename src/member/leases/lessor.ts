@@ -1,8 +1,9 @@
-import { mayEndLease } from '../../kv/command-table.js';
+import { changesAuth, mayEndLease } from '../../kv/command-table.js';
 import { CommandKind } from '../../kv/commands.js';
 import { recordedSeconds, type StoredLease } from '../../kv/lease-table.js';
 import { LeaseExpire } from '../../rpc/generated/raftkv.commands.js';
 import type { LeaseTimeRequest } from '../../rpc/generated/raftkv.raft.js';
+import type { MemberAuth } from '../auth.js';
 import type { Propose } from '../calls.js';
 import type { MemberContext } from '../context.js';
 import type { ReadBarrier } from '../requests/reads.js';
@@ -13,6 +14,8 @@ import type { Checkpoints } from './checkpoints.js';
  * its checkpoint is being cleared.
  */
 export const ASK_AGAIN = -2;
+/** The response to a renewal whose permission must be checked again; see `MemberAuth.isOutdated`. */
+export const AUTHORIZE_AGAIN = -3;
 /**
  * The maximum number of leases whose expiry is proposed but not yet applied. Since `step` runs
  * every 100 ms, at most 1000 leases expire per second, as in etcd.
@@ -43,6 +46,7 @@ export class Lessor {
   constructor(
     private readonly context: MemberContext,
     private readonly barrier: ReadBarrier,
+    private readonly auth: MemberAuth,
     private readonly checkpoints: Checkpoints,
     private readonly propose: Propose,
   ) {}
@@ -93,8 +97,8 @@ export class Lessor {
    * Whether all requests are renewals that can be answered before the entries up to `readIndex` are
    * applied. As in etcd, answering early lets clients renew their leases while a large command is
    * applied. Answering early is not allowed if an unapplied entry may grant or end one of the
-   * leases, because a follower may already have applied that entry and returned its result to a
-   * client.
+   * leases, or change the users, because a follower may already have applied that entry and
+   * returned its result to a client.
    */
   #canRenew(requests: readonly LeaseTimeRequest[], readIndex: number): boolean {
     const { kv, consensus, lastApplied } = this.context;
@@ -102,7 +106,8 @@ export class Lessor {
     if (!requests.every(({ id, isRenewal }) => isRenewal && leases.find(id))) return false;
     const ids = new Set(requests.map(({ id }) => id));
     for (let index = lastApplied() + 1; index <= readIndex; index++) {
-      if (mayEndLease(consensus.log.at(index).payload, ids)) return false;
+      const { payload } = consensus.log.at(index);
+      if (mayEndLease(payload, ids) || changesAuth(payload)) return false;
     }
     return true;
   }
@@ -110,7 +115,8 @@ export class Lessor {
   #answer(requests: readonly LeaseTimeRequest[]): number[] {
     const { clock, kv } = this.context;
     const now = clock.now();
-    return requests.map(({ id, isRenewal }) => {
+    return requests.map(({ id, isRenewal, authVersion }) => {
+      if (this.auth.isOutdated(authVersion)) return AUTHORIZE_AGAIN;
       const lease = kv().leases.find(id);
       if (lease === undefined) return isRenewal ? 0 : -1;
       if (!isRenewal) return Math.max(0, Math.floor((lease.expiresAt - now) / 1000));

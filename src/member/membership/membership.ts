@@ -24,6 +24,9 @@ const RETRY_MS = 50;
 /** The cluster counts as unhealthy after this many election timeouts without a leader. */
 const LEADERLESS_TIMEOUTS = 2;
 
+/** Ends an attempt whose permission must be checked again; see `MemberAuth.isOutdated`. */
+const OUTDATED = new MemberError('MEMBER_TIMEOUT', 'the users have changed');
+
 export const REMOVED_TEXT = 'the member has been permanently removed from the cluster';
 
 /**
@@ -69,22 +72,25 @@ export class Membership {
    * whether the cluster would keep its majority. Rejects with one of CHANGE_REFUSALS, or with any
    * error that a write can fail with.
    */
-  async change(
-    change: MemberChange,
-    { remainingMs = Infinity }: RequestContext = {},
-  ): Promise<readonly MemberRecord[]> {
-    const { clock, requestTimeoutMs, consensus } = this.context;
+  async change(change: MemberChange, call: RequestContext = {}): Promise<readonly MemberRecord[]> {
+    const { clock, requestTimeoutMs, consensus, kv } = this.context;
     const refusal = writeRefusal(consensus, 0, Infinity);
     if (refusal) throw refusal;
     if (this.pending.size >= MAX_WAITING_REQUESTS) throw OVERLOADED;
     const now = clock.now();
-    await promised((done) => {
-      const sequence = this.pending.add(done, now + requestTimeoutMs, consensus.term);
-      this.node.spawn(() =>
-        this.#repeatUntilAnswered(sequence, change, now + Math.min(requestTimeoutMs, remainingMs)),
-      );
-    });
-    return this.context.kv().members();
+    const deadline = now + Math.min(requestTimeoutMs, call.remainingMs ?? Infinity);
+    const authVersion = call.reauthorize ? kv().auth.version : 0;
+    try {
+      await promised((done) => {
+        const sequence = this.pending.add(done, now + requestTimeoutMs, consensus.term);
+        this.node.spawn(() => this.#repeatUntilAnswered(sequence, change, authVersion, deadline));
+      });
+    } catch (error) {
+      if (error !== OUTDATED) throw error;
+      await this.barrier.passed(call);
+      return this.change(change, call);
+    }
+    return kv().members();
   }
 
   /**
@@ -175,6 +181,7 @@ export class Membership {
   async #repeatUntilAnswered(
     sequence: number,
     change: MemberChange,
+    authVersion: number,
     deadline: number,
   ): Promise<void> {
     const { clock, consensus, strictReconfigCheck, electionTimeoutMs } = this.context;
@@ -188,6 +195,7 @@ export class Membership {
           sequence,
           isRepeated,
           change,
+          authVersion,
         });
         if (answer) {
           this.#onAnswer(sequence, answer, isRepeated);
@@ -225,6 +233,8 @@ export class Membership {
         sequence,
         new MemberError(answer.value, 'the leader rejected the membership change'),
       );
+    } else if (answer.case === 'outdated') {
+      pending.settle(sequence, OUTDATED);
     } else if (answer.case === 'done') {
       this.barrier.pass((error) => {
         if (!error) pending.settle(sequence, null);

@@ -22,12 +22,8 @@ import { type ChangeRequest, configurationAfter, toMemberRecords } from './recon
 const MAX_BOOT_ID = 2 ** 48 - 1;
 
 /** Reads a change that a follower has forwarded. @throws MalformedMessageError */
-export function readChangeRequest({
-  bootId,
-  sequence,
-  isRepeated,
-  change,
-}: MemberChangeRequest): ChangeRequest {
+export function readChangeRequest(request: MemberChangeRequest): ChangeRequest {
+  const { bootId, sequence, change } = request;
   if (bootId > MAX_BOOT_ID || sequence < 0 || !Number.isSafeInteger(sequence)) {
     throw new MalformedMessageError(
       `forwarded change: boot id ${bootId} or sequence ${sequence} is out of range`,
@@ -38,7 +34,7 @@ export function readChangeRequest({
   if (read.kind === 'moveVotes') {
     throw new MalformedMessageError('forwarded change: only the leader itself chooses the voters');
   }
-  return { bootId, sequence, isRepeated, change: read };
+  return { ...request, change: read };
 }
 
 /**

@@ -13,6 +13,7 @@ import { majoritySize } from '../../lib/voters.js';
 import type { Configuration } from '../../raft/messages.js';
 import type { RaftNode } from '../../raft/node.js';
 import type { LogPosition, MemberChangeRequest } from '../../rpc/generated/raftkv.raft.js';
+import type { MemberAuth } from '../auth.js';
 import type { MemberContext } from '../context.js';
 import type { MemberErrorCode } from '../errors.js';
 import type { ConfirmMajority } from '../status/checks.js';
@@ -38,6 +39,7 @@ export type RefusalCode = (typeof CHANGE_REFUSALS)[number];
 export type ChangeAnswer =
   | { readonly case: 'appended'; readonly value: LogPosition }
   | { readonly case: 'done'; readonly value: boolean }
+  | { readonly case: 'outdated'; readonly value: boolean }
   | { readonly case: 'refusal'; readonly value: RefusalCode };
 
 /** How often a leader checks whether it can append the next change, in ms. */
@@ -78,6 +80,7 @@ export class ReconfigurationQueue {
     private readonly context: MemberContext,
     private readonly node: Pick<RaftNode, 'appendEmptyEntry' | 'changeConfiguration'>,
     private readonly applier: { readonly isInstalling: boolean },
+    private readonly auth: MemberAuth,
     /** See `Autopilot.isMovingVotes`. */
     private readonly isMovingVotes: () => boolean,
     private readonly confirmMajority: ConfirmMajority,
@@ -114,7 +117,11 @@ export class ReconfigurationQueue {
   }
 
   /** Appends a change without any check. `canAppend` must hold. */
-  append({ bootId, sequence, change }: Omit<ChangeRequest, 'isRepeated'>): LogPosition {
+  append({
+    bootId,
+    sequence,
+    change,
+  }: Omit<ChangeRequest, 'isRepeated' | 'authVersion'>): LogPosition {
     const next = configurationAfter(this.context.kv().members(), change);
     const request = encodeMemberChange(change);
     const payload = encodeCommand(CommandKind.changeMember, bootId, sequence, request);
@@ -143,7 +150,7 @@ export class ReconfigurationQueue {
         hasSuccessor = await this.#canOthersLead();
         continue;
       }
-      if (this.canAppend && !this.isMovingVotes()) {
+      if (this.canAppend && !this.isMovingVotes() && !this.auth.isBehind) {
         const answer = this.#attempt(request, emptyIndex, hasSuccessor);
         if (answer) return answer;
         emptyIndex ??= this.node.appendEmptyEntry();
@@ -200,6 +207,7 @@ export class ReconfigurationQueue {
     ) {
       return { case: 'done', value: true };
     }
+    if (this.auth.isOutdated(request.authVersion)) return { case: 'outdated', value: true };
 
     const lastIndex = emptyIndex === null ? this.context.consensus.log.lastIndex : emptyIndex - 1;
     const refusal = this.#check(change, lastIndex, 0);

@@ -42,13 +42,21 @@ export class ReadBarrier {
     private readonly waiters: AppliedWaiters,
   ) {}
 
-  /** Like `pass`, but returns a promise, which rejects as soon as the call is cancelled. */
-  passed({ budget, remainingMs = Infinity }: RequestContext = {}): Promise<void> {
-    return promised((done) => {
+  /**
+   * Like `pass`, but returns a promise. It rejects as soon as the call is cancelled, and also if the
+   * entries that were applied meanwhile have taken away the caller's permission.
+   */
+  async passed({
+    budget,
+    remainingMs = Infinity,
+    reauthorize,
+  }: RequestContext = {}): Promise<void> {
+    await promised<void>((done) => {
       if (!budget) return this.pass(done);
       const end: OnConfirmed = (error) => (error === null ? done(null) : fail(done, error));
       this.pass(budget.untilCancelled(end), undefined, { budget, remainingMs });
     });
+    await reauthorize?.();
   }
 
   /**

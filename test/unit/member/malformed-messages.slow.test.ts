@@ -81,6 +81,7 @@ function forwardChange(fields: Partial<MemberChangeRequest>): Send {
     bootId: 1,
     sequence: 1,
     isRepeated: false,
+    authVersion: 0,
     change: memberChangeMessage(LEARNER),
     ...fields,
   };

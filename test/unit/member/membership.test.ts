@@ -51,7 +51,11 @@ test('applies a repeated change once, even after a restart of the leader', async
   const first = await startLeader(t);
   const request = { bootId: 5, sequence: 1, change: memberChangeMessage(learner) };
   const ask = async ({ member }: Started, isRepeated: boolean) => {
-    const answer = await Member.inspect(member).membership.answer({ ...request, isRepeated });
+    const answer = await Member.inspect(member).membership.answer({
+      ...request,
+      isRepeated,
+      authVersion: 0,
+    });
     return answer?.result;
   };
   const [one, other] = await Promise.all([ask(first, false), ask(first, true)]);
@@ -73,6 +77,7 @@ test('a leader checks a change only after it has applied the one before', async 
       bootId: 5,
       sequence,
       isRepeated: false,
+      authVersion: 0,
       change: memberChangeMessage(change),
     });
   // The state machine is slow: the first change is committed long before it is applied.
@@ -94,6 +99,7 @@ test('a leader limits the number of pending changes', async (t) => {
       bootId: 5,
       sequence,
       isRepeated: false,
+      authVersion: 0,
       change,
     });
   };
@@ -129,7 +135,7 @@ test('a leader knows the address of a new member before the change is applied', 
   // The change is not committed without the new voter, which does not respond.
   const change = memberChangeMessage(voter);
   const { membership } = Member.inspect(member);
-  await membership.answer({ bootId: 5, sequence: 1, isRepeated: false, change });
+  await membership.answer({ bootId: 5, sequence: 1, isRepeated: false, authVersion: 0, change });
   assert.equal(member.members().length, 1);
   assert.deepEqual(addresses, [{ id: 9n, peerURLs: voter.peerURLs }]);
 });

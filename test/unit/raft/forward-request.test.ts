@@ -5,7 +5,10 @@ import { RaftCluster } from './support/cluster.js';
 
 type Response = ForwardedResponse['response'];
 
-const REQUEST = { case: 'leaseTimes', value: { leases: [{ id: 7n, isRenewal: true }] } } as const;
+const REQUEST = {
+  case: 'leaseTimes',
+  value: { leases: [{ id: 7n, isRenewal: true, authVersion: 3 }] },
+} as const;
 
 function response(ttlSeconds: number): Response {
   return { case: 'leaseTimes', value: { ttlSeconds: [ttlSeconds] } };

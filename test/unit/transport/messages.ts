@@ -92,7 +92,10 @@ export function sampleArgs(from: bigint): { [N in RpcName]: Rpcs[N]['args'] } {
     forwardRequest: {
       term: 7,
       originId: from,
-      request: { case: 'leaseTimes', value: { leases: [{ id: 7n, isRenewal: true }] } },
+      request: {
+        case: 'leaseTimes',
+        value: { leases: [{ id: 7n, isRenewal: true, authVersion: 3 }] },
+      },
     },
     callPeer: { originId: from, request: { case: 'hash', value: { revision: 5 } } },
   };
