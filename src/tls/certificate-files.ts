@@ -127,6 +127,8 @@ export const DEFAULT_RULES: TlsRules = {
 /** Everything that a handshake needs. */
 export interface TlsMaterial {
   readonly context: SecureContext;
+  /** The certificates in `TlsFiles.ca`. */
+  readonly authorities: readonly X509Certificate[];
   /**
    * The expiry time of this member's certificate, in milliseconds since 1970. Null if the member
    * has no certificate.
@@ -184,6 +186,7 @@ export function createMaterial(
   try {
     return {
       context: createSecureContext(options),
+      authorities,
       expiresAt: own ? Date.parse(own.validTo) : null,
       certificates: [
         ...chain.map((one) => describeCertificate(one, files.cert, true)),

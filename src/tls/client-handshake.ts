@@ -2,7 +2,8 @@ import { isIP, type Socket } from 'node:net';
 import { checkServerIdentity, connect, type TLSSocket } from 'node:tls';
 import { ANSWERS_IN_HTTP1 } from '../net/protocols.js';
 import type { TlsError } from './certificate-files.js';
-import { certificateChain, notAllowedReason, untrustedReason } from './peer-certificate.js';
+import { certificateChain } from './chain.js';
+import { isGoodFor, notAllowedReason, untrustedReason } from './peer-certificate.js';
 import type { ClientTls } from './port-tls.js';
 
 /** How a client secures a connection. */
@@ -23,7 +24,7 @@ export async function secureConnection(socket: Socket, tls: HandshakeTls): Promi
   // failure.
   socket.on('error', () => socket.destroy());
   try {
-    const { context } = await tls.source.current();
+    const { context, authorities } = await tls.source.current();
     if (socket.destroyed) throw new Error('the peer closed the connection');
     const secure = connect({
       socket,
@@ -38,7 +39,7 @@ export async function secureConnection(socket: Socket, tls: HandshakeTls): Promi
     const refusal =
       (await awaitHandshake(socket, secure)) ??
       whyRefused(secure, tls) ??
-      (await tls.revocations?.admit(secure, certificateChain(secure)));
+      (await tls.revocations?.admit(secure, certificateChain(secure, authorities)));
     if (!refusal && !secure.destroyed) return secure;
     secure.destroy();
     throw new Error(
@@ -70,9 +71,11 @@ function whyRefused(socket: TLSSocket, { verifies, host, allowed }: HandshakeTls
   if (!verifies) return null;
   if (!socket.authorized) return untrustedReason(socket);
   const certificate = socket.getPeerCertificate();
-  if (checkServerIdentity(host, certificate) === undefined) {
-    return notAllowedReason(certificate, allowed);
-  }
+  // As usual in Node.js, the common name counts if there are no alternative names.
+  const isForHost = certificate.subjectaltname
+    ? isGoodFor(certificate, host)
+    : checkServerIdentity(host, certificate) === undefined;
+  if (isForHost) return notAllowedReason(certificate, allowed);
   return `its certificate is not for ${host}, but for ${certificate.subjectaltname ?? 'no host'}`;
 }
 

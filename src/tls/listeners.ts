@@ -1,3 +1,4 @@
+import type { X509Certificate } from 'node:crypto';
 import type { Socket } from 'node:net';
 import { createServer, type PeerCertificate, type Server, type TLSSocket } from 'node:tls';
 import type { ConnectionBudget } from '../admission/connection-budget.js';
@@ -12,7 +13,8 @@ import { peek } from '../net/peek.js';
 import { remoteIp } from '../net/peer-address.js';
 import { isSecureUrl, ListenError } from '../net/urls.js';
 import type { TlsError } from './certificate-files.js';
-import { certificateChain, readPeerCertificate, untrustedReason } from './peer-certificate.js';
+import { certificateChain } from './chain.js';
+import { readPeerCertificate, untrustedReason } from './peer-certificate.js';
 import type { ServerTls } from './port-tls.js';
 
 /** The first byte of a TLS handshake. No plain HTTP request starts with it. */
@@ -147,6 +149,7 @@ export class TlsAcceptor {
   readonly #server: Server;
   readonly #limited: LimitedLog;
   readonly #queue = new HandshakeQueue();
+  #authorities: readonly X509Certificate[] = [];
 
   constructor(private readonly options: TlsAcceptorOptions) {
     this.#limited = new LimitedLog(options.logger);
@@ -177,8 +180,9 @@ export class TlsAcceptor {
 
   async #handshake(socket: Socket): Promise<void> {
     try {
-      const { context } = await this.options.source.current();
+      const { context, authorities } = await this.options.source.current();
       if (socket.destroyed) return;
+      this.#authorities = authorities;
       setServerContext(this.#server, context);
       this.#server.emit('connection', socket);
     } catch (thrown) {
@@ -210,8 +214,8 @@ export class TlsAcceptor {
     // renegotiation, the socket may later show a certificate that was not verified.
     const isTrusted = requiresClientCertificate && socket.authorized;
     const certificate = isTrusted ? readPeerCertificate(socket) : null;
-    const chain = revocations ? certificateChain(socket) : [];
     if (requiresClientCertificate && !certificate) throw new Error(untrustedReason(socket));
+    const chain = revocations ? certificateChain(socket, this.#authorities) : [];
     const refusal =
       (certificate && (await checkClient(socket, certificate))) ??
       (await revocations?.admit(socket, chain));

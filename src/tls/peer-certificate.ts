@@ -1,10 +1,5 @@
-import type { Socket } from 'node:net';
-import {
-  checkServerIdentity,
-  type DetailedPeerCertificate,
-  type PeerCertificate,
-  type TLSSocket,
-} from 'node:tls';
+import { isIP, type Socket } from 'node:net';
+import type { PeerCertificate, TLSSocket } from 'node:tls';
 import { resolveAddress, resolveHost } from '../lib/names.js';
 import { shortHost, unmapped } from '../net/peer-address.js';
 
@@ -22,18 +17,6 @@ export function readCommonName({ subject }: PeerCertificate): string | null {
 export function readPeerCertificate(socket: TLSSocket): PeerCertificate | null {
   const certificate = socket.getPeerCertificate() as PeerCertificate | null;
   return certificate?.raw === undefined ? null : certificate;
-}
-
-/** The certificate of the peer, followed by the known certificates of its issuers. */
-export function certificateChain(socket: TLSSocket): readonly DetailedPeerCertificate[] {
-  const chain: DetailedPeerCertificate[] = [];
-  let next: DetailedPeerCertificate | undefined = socket.getPeerCertificate(true);
-  // Stop at the root certificate, which names itself as its issuer.
-  while (next?.raw !== undefined && !chain.includes(next)) {
-    chain.push(next);
-    next = next.issuerCertificate;
-  }
-  return chain;
 }
 
 /** Returns why the peer has no trusted certificate. */
@@ -90,12 +73,22 @@ export function notAllowedReason(
 
 /**
  * Whether the certificate is valid for `host`. As in Go, only subject alternative names count, not
- * the common name.
+ * the common name, and a wildcard must be the whole first label.
  */
-function isGoodFor(certificate: PeerCertificate, host: string): boolean {
-  return (
-    certificate.subjectaltname !== undefined && checkServerIdentity(host, certificate) === undefined
-  );
+export function isGoodFor(certificate: PeerCertificate, host: string): boolean {
+  const { addresses, hosts } = alternativeNames(certificate);
+  if (isIP(host)) return addresses.map(plainAddress).includes(plainAddress(host));
+  const name = host.toLowerCase().replace(/\.$/, '');
+  const matches = [name, `${name}.`, name.replace(/^[^.]+\./, '*.')];
+  return hosts.some((pattern) => matches.includes(pattern.toLowerCase()));
+}
+
+function alternativeNames({ subjectaltname = '' }: PeerCertificate) {
+  const alternatives = subjectaltname.split(', ');
+  return {
+    addresses: alternatives.flatMap((name) => /^IP Address:(.+)$/.exec(name)?.[1] ?? []),
+    hosts: alternatives.flatMap((name) => /^DNS:(.+)$/.exec(name)?.[1] ?? []),
+  };
 }
 
 /**
@@ -105,13 +98,11 @@ function isGoodFor(certificate: PeerCertificate, host: string): boolean {
  */
 export async function wrongOriginReason(
   socket: Socket,
-  { subjectaltname = '' }: PeerCertificate,
+  certificate: PeerCertificate,
 ): Promise<string | null> {
   // Unix sockets have no addresses, and their clients run on this machine.
   if (socket.remoteAddress === undefined && socket.localAddress === undefined) return null;
-  const alternatives = subjectaltname.split(', ');
-  const addresses = alternatives.flatMap((name) => /^IP Address:(.+)$/.exec(name)?.[1] ?? []);
-  const hosts = alternatives.flatMap((name) => /^DNS:(.+)$/.exec(name)?.[1] ?? []);
+  const { addresses, hosts } = alternativeNames(certificate);
   const from = plainAddress(socket.remoteAddress ?? '');
   if (
     addresses.length + hosts.length === 0 ||

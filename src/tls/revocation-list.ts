@@ -1,5 +1,4 @@
 import type { Socket } from 'node:net';
-import type { PeerCertificate } from 'node:tls';
 import { asError } from '../lib/errors.js';
 import { LimitedLog, type Logger } from '../lib/logger.js';
 import { named, type NamedFile, readTlsFile, TlsFileError } from './certificate-files.js';
@@ -38,7 +37,7 @@ export class RevocationList {
    * Call this after a handshake. Resolves to the reason for a rejection, or to null if the
    * connection is admitted. An admitted connection is closed if its certificate is revoked later.
    */
-  async admit(socket: Socket, chain: readonly PeerCertificate[]): Promise<string | null> {
+  async admit(socket: Socket, chain: readonly { serialNumber: string }[]): Promise<string | null> {
     const serials = chain.map(({ serialNumber }) => normalSerial(serialNumber));
     try {
       await this.#reload();

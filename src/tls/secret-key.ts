@@ -52,7 +52,8 @@ export async function deriveKey(secret: string) {
   );
   const pem = key.export({ type: 'pkcs8', format: 'pem' });
   const options = { cert, key: pem, ca: cert, minVersion: 'TLSv1.3' } as const;
-  const material = { context: createSecureContext(options), expiresAt: null, certificates: [] };
+  const context = createSecureContext(options);
+  const material = { context, expiresAt: null, authorities: [], certificates: [] };
   const source = { current: async () => material };
   const client = { source, verifies: false, allowed: ANY_NAME, host: NAME.commonName };
 

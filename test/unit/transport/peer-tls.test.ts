@@ -4,7 +4,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { connect } from 'node:net';
 import { Duplex } from 'node:stream';
 import { after, test, type TestContext } from 'node:test';
-import { connect as connectTls, type PeerCertificate, TLSSocket } from 'node:tls';
+import { connect as connectTls, TLSSocket } from 'node:tls';
 import { AdmitArgs, Replica } from '../../../src/rpc/generated/raftkv.join.js';
 import { ClusterDescription } from '../../../src/rpc/generated/raftkv.raft.js';
 import { DEFAULT_RULES } from '../../../src/tls/certificate-files.js';
@@ -183,11 +183,25 @@ test('does not connect to a peer whose certificate is in one of its lists, even 
   assert.equal(await askWith(new TestMember(t, ALICE, { tls }), url), true);
 });
 
+test('members with a revocation list talk although their chains are irregular', async (t) => {
+  const intermediate = new Authority('intermediate', authority);
+  const second = new Authority('second', intermediate);
+  t.after(() => [intermediate, second].forEach((one) => one.remove()));
+  const withChain = (name: string) => {
+    const pair = second.issue(name);
+    second.write(`${name}.crt`, readFileSync(pair.cert, 'utf8') + intermediate.pem + second.pem);
+    return planOf(pair, { crl: file(authority.revoke('empty.crl', [])) });
+  };
+  const { url } = await peerPort(t, withChain('listening'));
+  const { client: tls } = await openTls(withChain('dialing'), own, recordingLogger([]));
+  assert.equal(await askWith(new TestMember(t, ALICE, { tls }), url), true);
+});
+
 test('closes an open connection when its certificate is revoked, and no other', async (t) => {
   const path = authority.revoke('later.crl', []);
   const list = await RevocationList.open({ option: '--peer-crl-file', path }, recordingLogger([]));
   const admit = (socket: Duplex, { serial }: Pair) =>
-    list.admit(socket as TLSSocket, [{ serialNumber: serial } as PeerCertificate]);
+    list.admit(socket as TLSSocket, [{ serialNumber: serial }]);
   const [revoked, other] = [new Duplex(), new Duplex()];
   t.mock.timers.enable({ apis: ['setTimeout'] });
   assert.deepEqual([await admit(revoked, server), await admit(other, good)], [null, null]);
