@@ -9,7 +9,7 @@ import { StorageError } from '../raft/errors.js';
 import { ETCD_FOLDER, storedIdentity } from '../storage/data-directory.js';
 import { DamageError } from '../storage/errors.js';
 import { SET_ASIDE } from '../storage/files.js';
-import type { MemberMarker } from '../storage/member-store.js';
+import { MEMBER_FILE, type MemberMarker } from '../storage/member-store.js';
 import { setAside } from '../storage/set-aside.js';
 
 /**
@@ -21,17 +21,22 @@ import { setAside } from '../storage/set-aside.js';
 export async function identityAtStart(
   config: ServerConfig,
 ): Promise<MemberMarker | Bootstrap | null> {
-  const stored = await storedIdentity(config.dataDir);
-  if (stored) return stored;
-  // Refuse a directory that contains etcd's data. If a new cluster started in it, clients would
-  // think that all keys had been deleted.
-  if (existsSync(join(config.dataDir, ETCD_FOLDER, 'snap', 'db'))) {
+  const { dataDir } = config;
+  // Refuse a directory that contains etcd's data. If the member ignored them, clients would think
+  // that keys had been deleted, or an operator that a backup had been restored.
+  const etcdFolder = join(dataDir, ETCD_FOLDER);
+  if (existsSync(join(etcdFolder, 'snap', 'db'))) {
+    const problem = existsSync(join(dataDir, MEMBER_FILE))
+      ? `data of both raftkv and etcd; move ${etcdFolder} to an empty directory. ` +
+        "raftkv then starts with its own data. To use etcd's instead, start etcd there, and"
+      : "etcd's data;";
     throw new ConfigError(
-      `data directory ${config.dataDir} contains etcd's data; ` +
-        'restore a backup to an empty directory with ' +
+      `data directory ${dataDir} contains ${problem} restore a backup to an empty directory with ` +
         '`raftkv snapshot restore`; see docs/how-to/move-from-etcd.md',
     );
   }
+  const stored = await storedIdentity(dataDir);
+  if (stored) return stored;
   return config.selfManagement === null ? requireBootstrap(config) : null;
 }
 

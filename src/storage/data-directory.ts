@@ -1,4 +1,4 @@
-import { readFile, writeFile } from 'node:fs/promises';
+import { readFile, rm, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { asError, RaftkvError } from '../lib/errors.js';
 import { StorageError } from '../raft/errors.js';
@@ -9,13 +9,18 @@ import { type MemberMarker, readMemberMarker } from './member-store.js';
 
 /** The folder of a data directory in which etcd keeps all its files. */
 export const ETCD_FOLDER = 'member';
+/** The folder of etcd's former v2 proxy. etcd 3.4 to 3.7 do not start if it is a plain file. */
+export const ETCD_PROXY = 'proxy';
 
 /**
- * Puts a plain file in the place of etcd's folder, which makes etcd refuse the directory. Otherwise
- * etcd would ignore our files and serve an empty store, as when kubeadm runs without its patches.
+ * Makes etcd refuse the directory. Otherwise etcd would ignore our files and serve an empty store,
+ * as when kubeadm runs without its patches.
  */
 export async function keepEtcdOut(dataDir: string): Promise<void> {
-  const path = join(dataDir, ETCD_FOLDER);
+  // 1.0.0-rc.3 wrote a file here, so scripts that copy etcd's folder succeeded without any data.
+  const former = join(dataDir, ETCD_FOLDER);
+  if ((await stat(former).catch(nullIfMissing))?.isFile()) await rm(former);
+  const path = join(dataDir, ETCD_PROXY);
   if (await exists(path)) return;
   const text = 'This directory belongs to raftkv. This file keeps etcd from starting in it.\n';
   await writeFile(path, text, { mode: 0o600 });

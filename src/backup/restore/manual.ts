@@ -9,7 +9,7 @@ import {
 } from '../../config/initial-cluster.js';
 import { checkWalDir } from '../../config/server-config.js';
 import { missingDirectories, PARTIAL } from '../../lib/files.js';
-import { ETCD_FOLDER, keepEtcdOut } from '../../storage/data-directory.js';
+import { ETCD_FOLDER, ETCD_PROXY, keepEtcdOut } from '../../storage/data-directory.js';
 import { kvDatabase, RAFT_DATABASES } from '../../storage/disk.js';
 import { removeDurably } from '../../storage/files.js';
 import { LOCK_NAME } from '../../storage/leveldb/directory-lock.js';
@@ -99,7 +99,7 @@ export async function restoreBackup(restore: Restore): Promise<number> {
 async function requireEmpty(path: string, paths: readonly string[]): Promise<void> {
   const inner = paths.map((other) => relative(path, other).split(sep)[0]);
   const names = (await readdir(path, { withFileTypes: true }))
-    .filter((entry) => !(entry.name === ETCD_FOLDER && entry.isFile()))
+    .filter((entry) => !([ETCD_FOLDER, ETCD_PROXY].includes(entry.name) && entry.isFile()))
     .map(({ name }) => name);
   const found = names.find((name) => !IGNORED_NAMES.includes(name) && !inner.includes(name));
   if (found === undefined) return;

@@ -1,5 +1,13 @@
 import assert from 'node:assert/strict';
-import { mkdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import {
+  existsSync,
+  mkdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { parse } from 'yaml';
@@ -87,27 +95,51 @@ test('etcd cannot start in a directory that raftkv has used or restored', option
   await restore(restored.dataDir);
 
   for (const { name, dataDir, endpoint, args } of [used, restored]) {
-    assert.ok(statSync(join(dataDir, 'member')).isFile());
+    assert.ok(statSync(join(dataDir, 'proxy')).isFile());
     await t.test(`etcd refuses the ${name} directory`, { skip: missing('etcd') }, async () => {
       const flags = [...args.slice(1), `--advertise-client-urls=${endpoint}`];
-      await assert.rejects(run('etcd', flags, { timeout: 60_000 }), /not a directory/);
+      await assert.rejects(
+        run('etcd', flags, { timeout: 60_000 }),
+        /not a directory|proxy has already been deprecated/,
+      );
     });
+    // Runbooks for etcd that move or archive only this folder must fail.
+    assert.equal(existsSync(join(dataDir, 'member')), false);
   }
 
-  await t.test('a member starts although etcd has run in its directory before', async () => {
-    rmSync(join(used.dataDir, 'member'));
-    mkdirSync(join(used.dataDir, 'member/snap'), { recursive: true });
-    writeFileSync(join(used.dataDir, 'member/snap/db'), '');
-    await serving(used);
+  const etcdFolder = join(used.dataDir, 'member');
+  await t.test('a member removes the file that 1.0.0-rc.3 wrote', async () => {
+    rmSync(join(used.dataDir, 'proxy'));
+    writeFileSync(etcdFolder, '');
+    await (await serving(used)).kill();
+    assert.equal(existsSync(etcdFolder), false);
+    assert.ok(existsSync(join(used.dataDir, 'proxy')));
   });
 
-  await t.test("a restore refuses etcd's folder, but accepts our file", async () => {
-    const dataDir = join(folder, 'other');
-    const path = join(dataDir, 'member');
-    mkdirSync(path, { recursive: true });
-    assert.match((await restore(dataDir)).stderr, /is not empty: it contains member/);
-    rmSync(path, { recursive: true });
-    writeFileSync(path, '');
-    assert.equal((await restore(dataDir)).code, 0);
+  await t.test("a member does not start until etcd's data beside its own are moved", async () => {
+    mkdirSync(join(etcdFolder, 'snap'), { recursive: true });
+    writeFileSync(join(etcdFolder, 'snap/db'), '');
+    const refused = start(used.args);
+    await refused.said(/both raftkv and etcd|ready to serve/);
+    assert.match(refused.stderr, /both raftkv and etcd; move .*member/);
+    assert.equal(await refused.ended, 2);
+    renameSync(etcdFolder, join(folder, 'moved'));
+    // A folder without etcd's database is neither refused nor removed.
+    mkdirSync(etcdFolder);
+    await serving(used);
+    assert.ok(existsSync(etcdFolder));
   });
+
+  for (const name of ['member', 'proxy']) {
+    await t.test(`a restore refuses a folder ${name}, but accepts our file`, async () => {
+      const dataDir = join(folder, `with-${name}`);
+      const path = join(dataDir, name);
+      mkdirSync(path, { recursive: true });
+      assert.match((await restore(dataDir)).stderr, new RegExp(`not empty: it contains ${name}`));
+      rmSync(path, { recursive: true });
+      writeFileSync(path, '');
+      assert.equal((await restore(dataDir)).code, 0);
+      assert.equal(existsSync(join(dataDir, 'member')), false);
+    });
+  }
 });
