@@ -1,12 +1,17 @@
 import assert from 'node:assert/strict';
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
+import { workFolder } from '../test/support/programs.js';
 import { connectTo, Contestant, startCluster, withClusters } from './contestants.js';
+import { readFigure, renderToolTable, toolMeasurement } from './etcd-tool.js';
 import { measureFullLoad } from './full-load.js';
 import { measureKeys } from './keys.js';
 import { always, median, repeat, send, WORKLOADS } from './load.js';
+import { drawCurves } from './picture.js';
 import { renderResults } from './report.js';
-import { runRounds } from './rounds.js';
+import { type GatherOptions, gatherRounds, runRounds } from './rounds.js';
 
 const raftkv = (name = 'raftkv') => new Contestant(name, { program: 'raftkv' });
 
@@ -64,14 +69,89 @@ test('rounds on a busy host are left out, unless no round was quiet', async () =
   ]);
 });
 
+/** Each round reports the share of the CPU time that the host has withheld from it. */
+async function gather(withheldPercents: number[], options: Partial<GatherOptions>) {
+  const contestants = [raftkv('a'), raftkv('b')];
+  const ticks = { used: 0, withheld: 0 };
+  const orders: string[] = [];
+  const measure = async (inTurn: readonly Contestant[]) => {
+    const percent = withheldPercents[orders.length]!;
+    orders.push(inTurn.map(({ name }) => name).join(''));
+    ticks.used += 100 - percent;
+    ticks.withheld += percent;
+    for (const one of inTurn) one.report('row', percent);
+  };
+  const busyRows = await gatherRounds(
+    [{ name: 'load', measure }],
+    contestants,
+    { count: 2, setup: 'two cores', build: 'old', ...options },
+    () => [ticks.used, ticks.withheld],
+  );
+  return { values: contestants[0]!.rows.get('row'), orders, busyRows: [...busyRows] };
+}
+
+test('a busy round is repeated in the same order, and a row without a quiet one is named', async () => {
+  assert.deepEqual(await gather([0, 9, 1], {}), {
+    values: [0, 1],
+    orders: ['ab', 'ba', 'ba'],
+    busyRows: [],
+  });
+  assert.deepEqual(await gather([9, 3], { count: 1 }), {
+    values: [9, 3],
+    orders: ['ab', 'ba'],
+    busyRows: ['row'],
+  });
+});
+
+test('a file gathers the rounds of several runs, but only of one build and setup', async () => {
+  const file = join(workFolder('bench'), 'results.json');
+  await gather([0], { file, count: 1 });
+  assert.deepEqual(await gather([1], { file }), { values: [0, 1], orders: ['ba'], busyRows: [] });
+  await assert.rejects(gather([], { file, setup: 'four cores' }), /two cores\nnot of\nfour cores/);
+  await assert.rejects(gather([], { file, build: 'new' }), /another build/);
+  assert.deepEqual((await gather([], { file, build: 'new', count: 0 })).values, [0, 1]);
+});
+
+test('a picture is drawn only from quiet rounds', () => {
+  const contestant = raftkv();
+  const row = '250m, 1000/s: answered';
+  for (const value of [900, 1000]) contestant.report(row, value);
+  const draw = (busy: string[]) =>
+    drawCurves([contestant], { machine: '', busyRows: new Set(busy) });
+  assert.match(draw([]), /the median of 2 runs/);
+  assert.throws(() => draw([row]), /has no quiet round/);
+});
+
+const summary = (rate: string) => `Summary:\n  Requests/sec:\t${rate}\n  99% in 0.25 secs.\n`;
+
+test("the figure of etcd's tool is from its last summary, and a failed request is an error", () => {
+  assert.equal(readFigure(summary('7') + summary('1.5e+06'), {}), 1_500_000);
+  assert.equal(readFigure(summary('7'), { isLatency: true }), 250);
+  assert.throws(() => readFigure(`${summary('7')}Events summary:\n`, {}), /has no match/);
+  const errors = 'Error distribution:\n  [3]\ttoo many requests\n';
+  assert.throws(() => readFigure(summary('7') + errors + summary('7'), {}), /too many requests/);
+});
+
+test("the first run of etcd's tool is reported as new, and the third as warm", async () => {
+  const tool = join(workFolder('bench'), 'benchmark');
+  // Its rate is the number of times that it has run.
+  const script = '#!/bin/sh\necho >>"$0.runs"\necho "Requests/sec: $(wc -l <"$0.runs")"\n';
+  writeFileSync(tool, script, { mode: 0o755 });
+  const contestant = raftkv();
+  await toolMeasurement('get-single', { tool, hasWarmUp: true, scale: 1 }).measure([contestant]);
+  assert.equal(
+    renderToolTable([contestant], 1, new Set()).split('\n').at(-1),
+    '| gets of one key | `range foo --total=10000 --conns=1 --clients=1` | 1 | - | 3 | - |',
+  );
+});
+
 test('the measurements report a figure for each row', async () => {
   const contestant = raftkv();
   const timing = { turnMs: 20, turns: 1, settleMs: 0, leaderKills: 1 };
-  await measureFullLoad([contestant], timing, ['put c1m1', 'locks', 'failover']);
+  await measureFullLoad([contestant], timing, ['put', 'failover']);
   await measureKeys([contestant], 500, timing);
   for (const row of [
-    'put c1m1, per second',
-    'locks, hand-overs among 64, per second',
+    'put, random keys c10m100, per second',
     'leader killed to first acknowledged write, ms',
     'range of 500, p50 ms',
     'backup, slowest get ms',

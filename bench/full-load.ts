@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { methods, recipes } from '../test/support/wire/etcd-messages.js';
+import { methods } from '../test/support/wire/etcd-messages.js';
 import type { Decoded } from '../test/support/wire/protobuf.js';
-import { call, callOnce, type Cluster } from '../test/system/cluster/harness.js';
+import { callOnce, type Cluster } from '../test/system/cluster/harness.js';
 import {
   connectTo,
   type Contestant,
@@ -25,7 +25,6 @@ export interface Timing {
   readonly leaderKills: number;
 }
 
-const CONTENDERS = 64;
 const RETRY_MS = 20;
 const RESTART_RATE = 5000;
 const RESTART_CONCURRENCY = 500;
@@ -35,8 +34,10 @@ const REST_MS = 60_000;
 
 type WorkloadName = keyof typeof WORKLOADS;
 /** The number of connections, and of the requests in flight on each. */
-const SHAPES = { c10m100: [10, 100], c10m10: [10, 10], c1m1: [1, 1] } as const;
+const SHAPES = { c10m100: [10, 100], c10m10: [10, 10] } as const;
 type Shape = keyof typeof SHAPES;
+
+const PUT_ROW = 'put, random keys c10m100';
 
 /**
  * Runs each measurement once. The clusters of all contestants run at the same time and take turns.
@@ -57,30 +58,12 @@ export async function measureFullLoad(
 
   await withKey(async (runners) => {
     await measureIdle(runners, timing);
-    // Reads come first, because etcd is fastest before the store has grown. Single requests come
-    // after concurrent ones, when V8 has compiled the program.
-    for (const name of Object.keys(WORKLOADS) as WorkloadName[]) {
-      for (const shape of Object.keys(SHAPES) as Shape[]) {
-        const row = `${name} ${shape}`;
-        if (!isWanted(row) || (name === 'put, random keys' && shape !== 'c10m100')) continue;
-        await measureLoad(runners, row, timing, (cluster, ms) => run(cluster, name, shape, { ms }));
-      }
-    }
-    if (isWanted('locks')) {
-      await measureLoad(runners, `locks, hand-overs among ${CONTENDERS}`, timing, contend);
-    }
+    if (isWanted(PUT_ROW)) await measurePuts(runners, timing);
     if (!isWanted('failover')) return;
     for (const [contestant, times] of await inTurns(runners, timing.leaderKills, killLeader)) {
       contestant.report('leader killed to first acknowledged write, ms', median(times));
     }
   });
-  // These show the speed before V8 has compiled the program, as after a restart or a failover.
-  for (const name of ['put', 'range'] as const) {
-    const row = `${name}, fresh cluster`;
-    const sendFirst = (cluster: Cluster) => run(cluster, name, 'c1m1', { calls: 1000 });
-    if (!isWanted(row)) continue;
-    await withKey((runners) => measureLoad(runners, row, { turns: 1, turnMs: 0 }, sendFirst));
-  }
   for (const perSecond of [RESTART_RATE, Infinity]) {
     const load = perSecond === Infinity ? 'full load' : `${perSecond} requests/s`;
     const row = `restart of a follower at ${load}`;
@@ -121,14 +104,11 @@ async function run(
   return load;
 }
 
-async function measureLoad(
-  runners: readonly Runner[],
-  row: string,
-  { turns, turnMs }: Pick<Timing, 'turns' | 'turnMs'>,
-  runFor: (cluster: Cluster, ms: number) => Promise<Load>,
-): Promise<void> {
+async function measurePuts(runners: readonly Runner[], { turns, turnMs }: Timing): Promise<void> {
+  const runFor = (cluster: Cluster, ms: number) =>
+    run(cluster, 'put, random keys', 'c10m100', { ms });
   const results = await inTurns(runners, turns, async (cluster, turn) => {
-    if (turnMs > 0) await runFor(cluster, turn === 0 ? 2 * turnMs : turnMs / 4);
+    await runFor(cluster, turn === 0 ? 2 * turnMs : turnMs / 4);
     const before = cpuMs(cluster);
     const load = await runFor(cluster, turnMs);
     return { ...load, usedMs: cpuMs(cluster) - before };
@@ -137,10 +117,13 @@ async function measureLoad(
     const latencies = loads.flatMap((load) => load.latencies);
     const thousands = latencies.length / 1000;
     const seconds = sum(loads.map(({ totalMs }) => totalMs)) / 1000;
-    contestant.report(`${row}, per second`, latencies.length / seconds);
-    contestant.report(`${row}, p50 ms`, median(latencies));
-    contestant.report(`${row}, p99 ms`, percentile(latencies, 0.99));
-    contestant.report(`${row}, CPU ms/1000`, sum(loads.map(({ usedMs }) => usedMs)) / thousands);
+    contestant.report(`${PUT_ROW}, per second`, latencies.length / seconds);
+    contestant.report(`${PUT_ROW}, p50 ms`, median(latencies));
+    contestant.report(`${PUT_ROW}, p99 ms`, percentile(latencies, 0.99));
+    contestant.report(
+      `${PUT_ROW}, CPU ms/1000`,
+      sum(loads.map(({ usedMs }) => usedMs)) / thousands,
+    );
   }
 }
 
@@ -167,19 +150,6 @@ async function measureMemory(runners: readonly Runner[]): Promise<void> {
     await sleep(REST_MS);
     contestant.report('memory of the leader a minute later, MiB', residentMebibytes(leader));
   }
-}
-
-/** Each contender has a lease, and releases the lock as soon as it holds it. */
-async function contend(cluster: Cluster, ms: number): Promise<Load> {
-  const connection = await connectTo(await cluster.leader());
-  const leases = await Promise.all(
-    Array.from({ length: CONTENDERS }, () => call(connection, methods.leaseGrant, { TTL: 3600 })),
-  );
-  return repeat({ concurrency: CONTENDERS, ms }, async (index) => {
-    const lease = leases[index]!['ID'] as bigint;
-    const { key } = await call(connection, recipes.lock, { name: 'bench', lease });
-    await call(connection, recipes.unlock, { key });
-  }).finally(() => connection.close());
 }
 
 /** Kills the leader, returns the time until the others acknowledge a write, and restarts it. */

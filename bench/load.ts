@@ -23,17 +23,13 @@ export function always(path: string, request: Uint8Array, expected?: Buffer): Wo
   return { path, next: () => frame, ...(expected && { expected }) };
 }
 
-const get = (serializable: boolean) =>
-  always(Range.path, Range.request.encode({ key: BENCH_PUT.key, serializable }), BENCH_PUT.value);
-
 function putOnRandomKey(): Buffer {
   const key = `key-${String(randomInt(KEYS)).padStart(8, '0')}`;
   return framed(Put.request.encode({ ...BENCH_PUT, key }));
 }
 
 export const WORKLOADS = {
-  range: get(false),
-  'serializable range': get(true),
+  range: always(Range.path, Range.request.encode({ key: BENCH_PUT.key }), BENCH_PUT.value),
   put: always(Put.path, Put.request.encode(BENCH_PUT)),
   'put, random keys': { path: Put.path, next: putOnRandomKey },
 } satisfies Record<string, Workload>;

@@ -1,36 +1,52 @@
 import { execFileSync } from 'node:child_process';
-import { writeFileSync } from 'node:fs';
+import { createHash } from 'node:crypto';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { availableParallelism, cpus, loadavg, tmpdir } from 'node:os';
 import { resolve } from 'node:path';
 import { parseArgs } from 'node:util';
+import { PROJECT } from '../test/support/programs.js';
 import { etcdRelease, isInstalled } from '../test/system/cluster/harness.js';
 import { Contestant } from './contestants.js';
+import { COMMAND_NAMES, type CommandName, renderToolTable, toolMeasurement } from './etcd-tool.js';
 import { measureFullLoad } from './full-load.js';
 import { measureKeys } from './keys.js';
 import { measureLibraries } from './library.js';
 import { measureSpike } from './overload.js';
-import { drawCurves, drawPicture } from './picture.js';
+import { drawCurves, drawPicture, PICTURED_COMMANDS } from './picture.js';
 import { renderResults } from './report.js';
-import { runRounds } from './rounds.js';
+import { gatherRounds, type Measurement, runRounds } from './rounds.js';
 import { measureSteady } from './steady.js';
 import { measureContention, measureDistance } from './tasks.js';
 
 /** From below the capacity of each program to far above it. */
 const SPIKE_RATES = '1000,2000,3000,4000,6000,9000';
 
+/** The part of its work that a command of etcd's tool does with --quick. */
+const QUICK_SCALE = 0.02;
+
 const USAGE = `npm run bench -- [options]
 
 Loads a cluster of three members on this machine and one of etcd, if it is installed, in turns, and prints a table.
 It leaves out each round in which the host withheld more than 2 % of the CPU time, unless no other round remains.
 
-  --rounds N       rounds with new clusters, 7 minutes each (default 3)
+  --rounds N       rounds with new clusters (default 3)
   --quick          one round of short loads
-  --only TEXT      only rows that begin with this: put, range, serializable, memory, locks, failover, restart; may be repeated
+  --only TEXT      only rows that begin with this: put, memory, failover, restart; may be repeated
   --alone          measure only raftkv
   --baseline DIR   compare with the build in another working tree instead of etcd
   --secret         compare members that have a peer secret with members that have none, instead of etcd
 
 Other loads:
+  --tool FILE      full load from this program, which you build from tools/benchmark in etcd's repository.
+                   Runs each command three times on a new cluster, and reports the first run as "new" and
+                   the third as "warm". Repeats busy rounds, and also prints a Markdown table
+    --only TEXT      only commands that begin with this; may be repeated:
+                     ${COMMAND_NAMES.slice(0, 7).join(', ')},
+                     ${COMMAND_NAMES.slice(7).join(', ')}
+    --new            only the first run
+    --results FILE   keep the rounds in this file, measure only those that it lacks, and print all.
+                     With --rounds 0, measure nothing
+    --picture FILE   some of the commands, and the steady load apart and on loopback, drawn as SVG
   --steady         the load of a small Kubernetes control plane, sent on schedule. Needs Go
     --updates N      updates per second (default 80)
     --minutes N      length of each measurement (default 1). Prints memory and disk each minute
@@ -41,7 +57,6 @@ Other loads:
     --rates LIST     requests per second, one spike each (default ${SPIKE_RATES})
     --seconds N      length of each spike (default 15)
     --picture FILE   the answered against the offered load, drawn as SVG
-  --picture FILE   the steady load apart and on loopback, and three rows at full load, drawn as SVG
   --keys N         one member with this many keys, written in random order; one round by default
   --embedded       the memory of an application that is a member itself
   --library        locks, puts and gets of an application, beside etcd3 and redlock; then contention,
@@ -58,6 +73,9 @@ const { values } = parseArgs({
     alone: { type: 'boolean', default: false },
     baseline: { type: 'string' },
     secret: { type: 'boolean', default: false },
+    tool: { type: 'string' },
+    new: { type: 'boolean', default: false },
+    results: { type: 'string' },
     steady: { type: 'boolean', default: false },
     updates: { type: 'string', default: '80' },
     minutes: { type: 'string', default: '1' },
@@ -77,6 +95,11 @@ const { values } = parseArgs({
 if (values.help) {
   console.log(USAGE);
   process.exit();
+}
+const needsTool =
+  values.new || values.results !== undefined || (values.picture !== undefined && !values.overload);
+if (needsTool && values.tool === undefined) {
+  throw new Error('--new, --results and --picture need --tool FILE: see --help');
 }
 if (values.embedded) {
   for (const concurrency of ['1', '10']) {
@@ -105,6 +128,7 @@ if (values.library) {
 const timing = values.quick
   ? { turnMs: 500, turns: 2, settleMs: 1000, leaderKills: 1 }
   : { turnMs: 500, turns: 8, settleMs: 10_000, leaderKills: 3 };
+const scale = values.quick ? QUICK_SCALE : 1;
 const steady = {
   updatesPerSecond: Number(values.updates),
   minutes: Number(values.minutes),
@@ -139,11 +163,6 @@ async function runRound(inTurn: readonly Contestant[]): Promise<void> {
     await measureSteady(inTurn, steady);
   } else if (values.steady) {
     for (const one of inTurn) await measureSteady([one], steady);
-  } else if (values.picture !== undefined) {
-    await measureFullLoad(inTurn, timing, ['range c10m100', 'put c10m100', 'put c1m1']);
-    for (const rttMs of [0, 20]) {
-      for (const one of inTurn) await measureSteady([one], { ...steady, rttMs });
-    }
   } else if (values.keys !== undefined) {
     await measureKeys(inTurn, Number(values.keys));
   } else {
@@ -151,20 +170,68 @@ async function runRound(inTurn: readonly Contestant[]): Promise<void> {
   }
 }
 
+function chooseCommands(): CommandName[] {
+  if (values.only.length === 0) {
+    return values.picture === undefined ? COMMAND_NAMES : Object.values(PICTURED_COMMANDS);
+  }
+  return values.only.flatMap((text) => {
+    const names = COMMAND_NAMES.filter((name) => name.startsWith(text));
+    if (names.length > 0) return names;
+    throw new Error(`--only ${text}: use the beginning of one of ${COMMAND_NAMES.join(', ')}`);
+  });
+}
+
+function chooseMeasurements(): Measurement[] {
+  if (values.tool === undefined) return [{ name: 'overload', measure: runRound }];
+  const options = { tool: values.tool, hasWarmUp: !values.new, scale };
+  const commands = chooseCommands().map((name) => toolMeasurement(name, options));
+  if (values.picture === undefined) return commands;
+  const steadyLoads = [0, 20].map((rttMs) => ({
+    name: `steady load, ${rttMs} ms apart`,
+    async measure(inTurn: readonly Contestant[]) {
+      for (const one of inTurn) await measureSteady([one], { ...steady, rttMs });
+    },
+  }));
+  return [...commands, ...steadyLoads];
+}
+
 const [loadBefore] = loadavg();
 const contestants = chooseContestants();
-const caption = await runRounds(rounds, contestants, (round) =>
-  runRound(round % 2 === 0 ? contestants : contestants.toReversed()),
-);
-
 const machine =
-  `Members and client on ${availableParallelism()} cores. Node.js ${process.versions.node}.` +
+  `${values.keys === undefined ? 'Three members' : 'One member'} and the client share ` +
+  `one machine with ${availableParallelism()} cores. Node.js ${process.versions.node}.` +
   (contestants.some(({ name }) => name === 'etcd') ? ` etcd ${etcdRelease()}.` : '');
-console.log(`${machine}
-${cpus()[0]?.model}, data in ${tmpdir()}, load average before: ${loadBefore}
+const hardware = `${cpus()[0]?.model}, data in ${tmpdir()}`;
+
+function printResults(caption: string): void {
+  console.log(`${machine}
+${hardware}, load average before: ${loadBefore}
 ${caption}
 ${renderResults(contestants)}`);
-if (values.picture !== undefined) {
-  const draw = values.overload ? drawCurves : drawPicture;
-  writeFileSync(values.picture, draw(contestants, [machine, caption]));
+}
+
+if (values.tool === undefined && values.picture === undefined) {
+  const caption = await runRounds(rounds, contestants, (round) =>
+    runRound(round % 2 === 0 ? contestants : contestants.toReversed()),
+  );
+  printResults(caption);
+} else {
+  const names = contestants.map(({ name }) => name);
+  const settings = JSON.stringify({ names, baseline: values.baseline, scale, steady });
+  const program = readFileSync(resolve(PROJECT, 'dist/program/server.cjs'));
+  const busyRows = await gatherRounds(chooseMeasurements(), contestants, {
+    count: rounds,
+    file: values.results,
+    setup: `${machine} ${hardware}. ${settings}`,
+    build: createHash('sha256').update(program).digest('hex'),
+  });
+  const counts = [...contestants[0]!.rows.values()].map(({ length }) => length);
+  const count = [...new Set(counts)].sort((a, b) => a - b).join(' or ');
+  const exceptions = [...busyRows].map((row) => `\nOnly BUSY rounds: ${row}`);
+  printResults(`Medians of ${count} quiet round(s).${exceptions.join('')}`);
+  if (values.tool !== undefined) console.log(`\n${renderToolTable(contestants, scale, busyRows)}`);
+  if (values.picture !== undefined) {
+    const draw = values.overload ? drawCurves : drawPicture;
+    writeFileSync(values.picture, draw(contestants, { machine, busyRows }));
+  }
 }

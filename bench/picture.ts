@@ -1,6 +1,17 @@
 import type { Contestant } from './contestants.js';
+import { type CommandName, rowOf } from './etcd-tool.js';
 import { median } from './load.js';
 import { formatNumber } from './report.js';
+
+/** The commands of etcd's tool that the picture shows, by their labels. */
+export const PICTURED_COMMANDS = {
+  'puts, 1,000 clients': 'put-many',
+  'puts, one client': 'put-single',
+  'puts of 16 kB, 100 clients': 'put-16kb',
+  'gets of a key, 1,000 clients': 'get-many',
+  'lists of 100 kB, 100 clients': 'list-small',
+  'events to 1,000 watches': 'watch-events',
+} satisfies Record<string, CommandName>;
 
 /** For each section, the label of each row, and the name under which its values are reported. */
 const SECTIONS = {
@@ -18,11 +29,9 @@ const SECTIONS = {
     'CPU time of all members, s': '0 ms apart: CPU of all members, s',
     'memory of a member, MiB': '0 ms apart: memory of the largest member, MiB',
   },
-  'Requests per second under full load, on loopback (more is better)': {
-    'gets, 1,000 at a time': 'range c10m100, per second',
-    'puts, 1,000 at a time': 'put c10m100, per second',
-    'puts, one at a time': 'put c1m1, per second',
-  },
+  "Full load per second: etcd's benchmark tool, new cluster (more is better)": Object.fromEntries(
+    Object.entries(PICTURED_COMMANDS).map(([label, name]) => [label, rowOf(name, 'new')]),
+  ),
 };
 
 /** The colors of the contestants. They can be told apart without color vision. */
@@ -42,11 +51,29 @@ const PLOT_HEIGHT = 220;
 /** The distance between two grid lines, in requests per second. */
 const GRID = 1000;
 
+/** Where the figures come from. */
+interface Source {
+  /** The cores, and the versions of the programs. */
+  readonly machine: string;
+  /** The rows that have no quiet round. */
+  readonly busyRows: ReadonlySet<string>;
+}
+
+/** Describes the measurement of the rows in a picture. Throws unless each has a quiet round. */
+function captionOf(contestants: readonly Contestant[], rows: readonly string[], source: Source) {
+  const countOf = (row: string) => contestants[0]!.rows.get(row)?.length ?? 0;
+  const lacking = rows.filter((row) => countOf(row) === 0 || source.busyRows.has(row));
+  if (lacking.length > 0) {
+    throw new Error(`no picture, because "${lacking[0]}" has no quiet round: measure it again`);
+  }
+  const [fewest, most] = [Math.min(...rows.map(countOf)), Math.max(...rows.map(countOf))];
+  const count = fewest === most ? fewest : `${fewest} to ${most}`;
+  const figures = most === 1 ? 'from one run' : `the median of ${count} runs`;
+  return [source.machine, `Each figure is ${figures}. Every write is synced to disk.`];
+}
+
 /** An SVG image with the medians of all rounds. The longest bar of each row has the full width. */
-export function drawPicture(
-  contestants: readonly Contestant[],
-  caption: readonly string[],
-): string {
+export function drawPicture(contestants: readonly Contestant[], source: Source): string {
   const shapes: string[] = [];
   let y = MARGIN;
   for (const [title, rows] of Object.entries(SECTIONS)) {
@@ -58,15 +85,16 @@ export function drawPicture(
       y += LINE;
     }
   }
-  return toSvg(shapes, y, caption);
+  const drawn = Object.values(SECTIONS).flatMap((rows) => Object.values<string>(rows));
+  return toSvg(shapes, y, captionOf(contestants, drawn, source));
 }
 
 /** An SVG image of the answered against the offered load. A vertical bar spans all rounds. */
-export function drawCurves(contestants: readonly Contestant[], caption: readonly string[]): string {
+export function drawCurves(contestants: readonly Contestant[], source: Source): string {
   const curves = contestants.map(({ rows }) =>
     [...rows].flatMap(([row, values]) => {
       const [, limit, rate] = /^(.+), (\d+)\/s: answered/.exec(row) ?? [];
-      return rate === undefined ? [] : [{ limit, rate: Number(rate), values }];
+      return rate === undefined ? [] : [{ row, limit, rate: Number(rate), values }];
     }),
   );
   const points = curves.flat();
@@ -98,7 +126,8 @@ export function drawCurves(contestants: readonly Contestant[], caption: readonly
     const lastY = toY(median(curve.at(-1)!.values));
     shapes.push(label(toX(maxRate) + 5, lastY, 'start', contestants[place]!.name));
   }
-  return toSvg(shapes, bottom + LINE + MARGIN, caption);
+  const drawn = points.map(({ row }) => row);
+  return toSvg(shapes, bottom + LINE + MARGIN, captionOf(contestants, drawn, source));
 }
 
 /** Adds the lines of the caption at `y`, below the shapes. */

@@ -15,21 +15,25 @@ export function summarize(values: readonly number[] = []): string {
 }
 
 /**
- * A table with the results of all rounds. The ratio divides the first contestant by the second
- * within each round, because results of different rounds are not comparable.
+ * Divides the first contestant by the second within each round, because results of different rounds
+ * are not comparable.
  */
+export function ratios([first, second]: readonly Contestant[], row: string): number[] {
+  const [ours, theirs] = [first!.rows.get(row) ?? [], second?.rows.get(row) ?? []];
+  return theirs.map((value, round) => ours[round]! / value).filter(Number.isFinite);
+}
+
+/** A table with the results of all rounds. */
 export function renderResults(contestants: readonly Contestant[]): string {
   const table = new Table({
     head: ['', ...contestants.map(({ name }) => name), 'ratio'],
     style: { head: [], border: [], compact: true },
   });
-  for (const [row, ours] of contestants[0]!.rows) {
-    const theirs = contestants[1]?.rows.get(row) ?? [];
-    const ratios = theirs.map((value, round) => ours[round]! / value).filter(Number.isFinite);
+  for (const row of contestants[0]!.rows.keys()) {
     table.push([
       row,
       ...contestants.map(({ rows }) => summarize(rows.get(row))),
-      summarize(ratios),
+      summarize(ratios(contestants, row)),
     ]);
   }
   return table.toString();
