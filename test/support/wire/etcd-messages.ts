@@ -1,7 +1,5 @@
 import protobuf from 'protobufjs';
 import type * as api from '../../../src/rpc/generated/etcdserverpb.js';
-import type * as election from '../../../src/rpc/generated/v3electionpb.js';
-import type * as lock from '../../../src/rpc/generated/v3lockpb.js';
 import type { MessageType } from './protobuf.js';
 
 export const root = new protobuf.Root();
@@ -38,12 +36,6 @@ export const methods = {
   ...service<typeof api.ClusterService>('etcdserverpb.Cluster'),
   ...maintenance,
   hashKv: maintenance.hashKV,
-};
-
-/** Locks and elections. Some of these calls wait for other calls. */
-export const recipes = {
-  ...service<typeof lock.LockService>('v3lockpb.Lock'),
-  ...service<typeof election.ElectionService>('v3electionpb.Election'),
 };
 
 const users = service<typeof api.AuthService>('etcdserverpb.Auth');
