@@ -205,7 +205,7 @@ export class Calls {
    */
   #takeRetry(error: ClientError, waitForReady: boolean, retries: number): boolean {
     const { reason } = error;
-    const mayPassAtOnce = isTokenError(error) || STREAM_REFUSED.includes(error.message);
+    const mayPassAtOnce = isTokenError(error) || error.message.startsWith(STREAM_REFUSED);
     if (retries === 0 && mayPassAtOnce) return true;
     if (reason !== 'TOO_MANY_REQUESTS') return waitForReady || reason === 'NO_LEADER';
     if (this.#retryBudget < 1) return false;

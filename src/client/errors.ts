@@ -139,13 +139,12 @@ export function noAnswer(endpoint = ''): ClientError {
 }
 
 /**
- * The messages of grpc-js for a call that no server has processed. A stopping server refuses
- * streams (RFC 9113, 8.7).
+ * The message for REFUSED_STREAM. Despite RFC 9113, 8.7, it does not prove that the call was not
+ * processed: HAProxy also refuses a call that it has forwarded, if the member then dies.
  */
-export const STREAM_REFUSED = [
-  'Stream refused by server',
-  'Write error: Stream closed with error code NGHTTP2_REFUSED_STREAM',
-];
+export const STREAM_REFUSED = 'Stream refused by server';
+/** The message for REFUSED_STREAM after a GOAWAY, which is how a stopping server refuses calls. */
+export const REFUSED_AFTER_GOAWAY = `${STREAM_REFUSED}, which is closing the connection`;
 
 /**
  * Error messages that prove that a write was not executed. The client has to check the message,
@@ -156,7 +155,7 @@ const NOT_APPLIED = [
   EtcdError.notForLearners,
   EtcdError.unhealthyCluster,
   ProtocolText.restoring,
-  ...STREAM_REFUSED,
+  REFUSED_AFTER_GOAWAY,
   // grpc-js has not sent the call.
   'No connection established',
 ];

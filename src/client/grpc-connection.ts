@@ -11,7 +11,8 @@ import {
   type ChannelStreamListener,
   MOVED,
 } from './channel.js';
-import { missingBytes } from './grpc-internals.js';
+import { REFUSED_AFTER_GOAWAY, STREAM_REFUSED } from './errors.js';
+import { hasReceivedGoAway, missingBytes } from './grpc-internals.js';
 
 /*
  * To cancel a call, gRPC resets its HTTP/2 stream. If the response is already on its way, it
@@ -29,6 +30,12 @@ const MAX_CALLS = 2 ** 28;
 const MAX_HEADER_TIMEOUT_MS = 99_999_999;
 
 const TIMED_OUT = new ChannelError(Status.DEADLINE_EXCEEDED, 'the deadline has passed');
+const NO_RESPONSE = { code: Status.INTERNAL, details: 'the response is missing' };
+/** The messages of grpc-js for REFUSED_STREAM. */
+const REFUSALS = [
+  STREAM_REFUSED,
+  'Write error: Stream closed with error code NGHTTP2_REFUSED_STREAM',
+];
 
 const asIs = (bytes: Uint8Array): Buffer => bytes as Buffer;
 
@@ -87,7 +94,7 @@ export class GrpcConnection {
       const onEnd = (failure: grpc.ServiceError | null, response?: Buffer): void => {
         release();
         if (response !== undefined) return resolve(response);
-        reject(toError(failure ?? { code: Status.INTERNAL, details: 'the response is missing' }));
+        reject(toError(active, failure ?? NO_RESPONSE));
       };
       const metadata = this.#prepare(call);
       const active = this.#client.makeUnaryRequest(call.path, asIs, asIs, request, metadata, onEnd);
@@ -114,7 +121,7 @@ export class GrpcConnection {
     active.on('error', () => undefined);
     active.on('status', (status: grpc.StatusObject) => {
       release();
-      end(status.code === grpc.status.OK ? null : toError(status));
+      end(status.code === grpc.status.OK ? null : toError(active, status));
     });
     return {
       send: (message) => isOver || active.write(message),
@@ -201,7 +208,13 @@ export class GrpcConnection {
   }
 }
 
-function toError({ code, details }: { code: number; details: string }): ChannelError {
+function toError(
+  active: grpc.Call,
+  { code, details }: { code: number; details: string },
+): ChannelError {
+  if (REFUSALS.includes(details)) {
+    details = hasReceivedGoAway(active) ? REFUSED_AFTER_GOAWAY : STREAM_REFUSED;
+  }
   // etcd 3.7 cancels a call at its deadline, sometimes before the client's own timer fires.
   return new ChannelError(code === Status.CANCELLED ? Status.DEADLINE_EXCEEDED : code, details);
 }

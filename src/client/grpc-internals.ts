@@ -1,6 +1,6 @@
 /*
  * The private fields of grpc-js that the client reads. If an upgrade renames one of them,
- * distance.slow.test.ts or grpc-channel.test.ts in test/unit/client fails.
+ * a test in test/unit/client fails.
  */
 import type { ClientHttp2Session } from 'node:http2';
 import type { Call, ChannelInterface } from '@grpc/grpc-js';
@@ -21,6 +21,7 @@ interface CallLayer {
   readonly child?: CallLayer;
   readonly underlyingCalls?: CallLayer[];
   readonly decoder?: { readonly readMessageRemaining: number };
+  readonly transport?: { readonly session?: ClientHttp2Session };
 }
 
 /** Returns undefined unless the channel is connected. */
@@ -29,8 +30,16 @@ export function sessionOf(channel: ChannelInterface): ClientHttp2Session | undef
   return picker?.subchannel?.getRealSubchannel().transport?.session;
 }
 
+function innermostLayer(active: Call): CallLayer | undefined {
+  return (active as CallLayer).call?.call?.child?.underlyingCalls?.at(-1)?.call?.child;
+}
+
 /** See `ChannelStream.missingBytes`. */
 export function missingBytes(active: Call): number {
-  const attempt = (active as CallLayer).call?.call?.child?.underlyingCalls?.at(-1);
-  return attempt?.call?.child?.decoder?.readMessageRemaining ?? 0;
+  return innermostLayer(active)?.decoder?.readMessageRemaining ?? 0;
+}
+
+/** Checks the connection that has carried this call. Node.js closes a session at a GOAWAY. */
+export function hasReceivedGoAway(active: Call): boolean {
+  return innermostLayer(active)?.transport?.session?.closed ?? false;
 }

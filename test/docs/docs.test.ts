@@ -282,6 +282,7 @@ test('log messages that the pages for operators quote exist', () => {
     quoted.filter(
       (text) =>
         !/^(raftkv|npm|docker|systemctl|helm|kubectl|await|kubeadm) /.test(text) &&
+        !/^mode (http|tcp)$/.test(text) && // settings of HAProxy
         !sources.some((source) => source.includes(text)),
     ),
     [],

@@ -28,20 +28,30 @@ async function connectTo(t: TestContext, server: Server): Promise<RemoteClient> 
 const serverThat = (answer: (stream: ServerHttp2Stream) => void) =>
   createServer().on('stream', (stream) => answer(stream.on('error', () => undefined)));
 
+function resetAfterGoAway(stream: ServerHttp2Stream, code = constants.NGHTTP2_REFUSED_STREAM) {
+  stream.session?.goaway();
+  setImmediate(() => stream.close(code));
+}
+
 for (const [when, value] of [
   ['after the request', ''],
   ['during the request', Buffer.alloc(1_000_000)],
 ] as const) {
-  for (const [code, maybeApplied] of [
-    ['NGHTTP2_REFUSED_STREAM', false],
-    ['NGHTTP2_ENHANCE_YOUR_CALM', true],
-    ['NGHTTP2_INADEQUATE_SECURITY', true],
-    ['NGHTTP2_PROTOCOL_ERROR', true],
+  for (const [code, goesAway, maybeApplied] of [
+    ['NGHTTP2_REFUSED_STREAM', true, false],
+    ['NGHTTP2_REFUSED_STREAM', false, true],
+    ['NGHTTP2_ENHANCE_YOUR_CALM', true, true],
+    ['NGHTTP2_ENHANCE_YOUR_CALM', false, true],
+    ['NGHTTP2_INADEQUATE_SECURITY', false, true],
+    ['NGHTTP2_PROTOCOL_ERROR', false, true],
   ] as const) {
-    test(`after ${code} ${when}, maybeApplied is ${maybeApplied}`, async (t) => {
+    const frames = goesAway ? `GOAWAY and ${code}` : code;
+    test(`after ${frames} ${when}, maybeApplied is ${maybeApplied}`, async (t) => {
       const client = await connectTo(
         t,
-        serverThat((stream) => stream.close(constants[code])),
+        serverThat((stream) =>
+          goesAway ? resetAfterGoAway(stream, constants[code]) : stream.close(constants[code]),
+        ),
       );
       const expected = { code: 'CLIENT_UNAVAILABLE', maybeApplied, retryable: !maybeApplied };
       await assert.rejects(client.put('k', value), expected);
@@ -49,12 +59,49 @@ for (const [when, value] of [
   }
 }
 
-test('a refused write is repeated, even with only one endpoint', async (t) => {
+test('a write that is refused after a GOAWAY is repeated, even with only one endpoint', async (t) => {
+  let streams = 0;
+  const server = serverThat((stream) => {
+    if (++streams === 1) resetAfterGoAway(stream);
+    else stream.respond({ 'grpc-status': 3, 'grpc-message': 'arrived' }, { endStream: true });
+  });
+  await assert.rejects((await connectTo(t, server)).put('k', 'v'), /arrived/);
+});
+
+test('a read that is refused without a GOAWAY is repeated', async (t) => {
   const server = serverThat((stream) => {
     if (stream.id === 1) stream.close(constants.NGHTTP2_REFUSED_STREAM);
     else stream.respond({ 'grpc-status': 3, 'grpc-message': 'arrived' }, { endStream: true });
   });
-  await assert.rejects((await connectTo(t, server)).put('k', 'v'), /arrived/);
+  await assert.rejects((await connectTo(t, server)).get('k'), /arrived/);
+});
+
+for (const goAways of [0, 1]) {
+  test(`a write that a proxy forwards and then refuses is not repeated, after ${goAways} GOAWAY on earlier connections`, async (t) => {
+    const upstream = http2.connect(`http://${(await serve()).hostAndPort}`);
+    t.after(() => upstream.destroy());
+    let [streams, forwarded] = [0, 0];
+    // HAProxy does this if the member dies before it has answered.
+    const proxy = createServer().on('stream', (stream: ServerHttp2Stream, headers) => {
+      stream.on('error', () => undefined);
+      if (headers[':path'] !== KVService.Put.path) return stream.close();
+      if (streams++ < goAways) return resetAfterGoAway(stream);
+      const request = stream.pipe(upstream.request(headers)).resume();
+      request.on('error', () => undefined);
+      request.on('response', () => {
+        forwarded++;
+        stream.close(constants.NGHTTP2_REFUSED_STREAM);
+      });
+    });
+    const [put] = await Promise.allSettled([(await connectTo(t, proxy)).put('k', 'v')]);
+    assert.equal(forwarded, 1);
+    assert.ok(put.status === 'rejected' && toClientError(put.reason, '').maybeApplied);
+  });
+}
+
+test('writes beyond --max-concurrent-streams wait, and are not refused', async (t) => {
+  const client = clientOf(t, (await serve({ maxConcurrentStreams: 2 })).hostAndPort);
+  await Promise.all(Array.from({ length: 50 }, () => client.put('k', 'v')));
 });
 
 test('a write that crosses the GOAWAY of a stopping member is not left in doubt', async (t) => {
