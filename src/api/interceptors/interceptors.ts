@@ -113,6 +113,9 @@ export class Interceptors {
       const idleMsBefore = this.#slowRequests.idleMsAt(begunAt);
       const endTrace = tracing?.begin(method, call);
       const end: UnaryReply = (failure, response) => {
+        if (failure && waitsForLeader(method, call) && lacksLeader(member, call)) {
+          failure = NO_LEADER;
+        }
         reply(failure, response);
         endTrace?.(failure);
         audit?.record(method, call, failure, () => summarizeRequest(method, request), request);
@@ -125,7 +128,7 @@ export class Interceptors {
       this.#count(call, 'unary');
       if (!isServed(member, method, request)) {
         end(NOT_FOR_LEARNERS);
-      } else if (call.metadata(HAS_LEADER) === 'true' && member.status().leaderId === null) {
+      } else if (lacksLeader(member, call) && !waitsForLeader(method, call)) {
         end(NO_LEADER);
       } else {
         const decided = authorizer.checkRequest(method, call, request);
@@ -216,6 +219,18 @@ export class Interceptors {
       this.#clientRequests.set(name, { ...counts, [type]: counts[type] + 1 });
     }
   }
+}
+
+function lacksLeader(member: MemberApi, call: CallContext): boolean {
+  return call.metadata(HAS_LEADER) === 'true' && member.status().leaderId === null;
+}
+
+/**
+ * etcd's Go client, which sends its API version, logs in before each stream. If an election failed
+ * that login, the watch would end permanently. Our client tries another member instead.
+ */
+function waitsForLeader({ name }: Method, call: CallContext): boolean {
+  return name === 'Authenticate' && call.metadata(CLIENT_API_VERSION) !== undefined;
 }
 
 /**

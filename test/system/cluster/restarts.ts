@@ -5,6 +5,7 @@ import { startGo } from '../../../bench/steady.js';
 import { connect } from '../../../src/client.js';
 import { silentLogger } from '../../../src/lib/logger.js';
 import { until } from '../../support/until.js';
+import { auth } from '../../support/wire/etcd-messages.js';
 import { bootstrap, Cluster, type MemberProcess, program } from './harness.js';
 import { Link } from './link.js';
 import { loadBalancer } from './load-balancer.js';
@@ -14,6 +15,8 @@ import { Workload } from './workloads.js';
 const ROUND_TRIP_MS = 20;
 const PAUSE_MS = 40;
 const WRITERS = 3;
+/** The Go program has the same login. */
+const LOGIN = { username: 'root', password: 'secret' };
 
 interface Report {
   readonly calls: number;
@@ -30,7 +33,13 @@ async function startApplication(
   // The short form shares the machine with other tests. The long form uses the default options.
   const timeout = isShort ? { defaultTimeoutMs: 60_000 } : {};
   const ttl = isShort ? { ttlMs: 60_000 } : {};
-  const app = await connect({ endpoints, namespace: `${name}/`, logger: silentLogger, ...timeout });
+  const app = await connect({
+    endpoints,
+    namespace: `${name}/`,
+    logger: silentLogger,
+    auth: LOGIN,
+    ...timeout,
+  });
   const failures: string[] = [];
   const record = (error: unknown) => failures.push(String(error));
   const lock = await app.lock('lock', ttl);
@@ -75,11 +84,35 @@ async function distantEndpoint(t: TestContext, { clientPort }: MemberProcess): P
   return `127.0.0.1:${link.port}`;
 }
 
+async function enableAuth(member: MemberProcess): Promise<void> {
+  await member.call(auth.userAdd, { name: LOGIN.username, password: LOGIN.password });
+  await member.call(auth.userGrantRole, { user: LOGIN.username, role: 'root' });
+  await member.call(auth.enable);
+}
+
+/** `cluster.leader()` would need a login. */
+async function leaderByMetrics({ members }: Cluster): Promise<MemberProcess> {
+  let leader!: MemberProcess;
+  await until('a member leads', async () => {
+    for (leader of members) {
+      if (/^etcd_server_is_leader 1$/m.test((await leader.probe('/metrics')).text)) return true;
+    }
+    return false;
+  });
+  return leader;
+}
+
 /** Restarts the leader and a follower in turn, as docs/how-to/upgrade.md advises. */
 export async function assertInvisibleRestarts(t: TestContext, restarts: number) {
   const isShort = restarts < 100;
-  const cluster = await Cluster.start({ program, bootstrap, members: 3 });
+  const cluster = await Cluster.start({
+    program,
+    bootstrap,
+    members: 3,
+    extraArgs: ['--bcrypt-cost=4'],
+  });
   t.after(() => cluster.destroy());
+  await enableAuth(await cluster.leader());
   const endpoints = await Promise.all(cluster.members.map((one) => distantEndpoint(t, one)));
   const balancer = await loadBalancer(endpoints);
   t.after(() => balancer.close());
@@ -88,7 +121,8 @@ export async function assertInvisibleRestarts(t: TestContext, restarts: number) 
   const balanced = await startApplication(cluster, 'balanced', [balancer.endpoint], isShort);
 
   for (let count = 0; count < restarts; count++) {
-    const [leader, followers] = [await cluster.leader(), await cluster.followers()];
+    const leader = await leaderByMetrics(cluster);
+    const followers = cluster.members.filter((one) => one !== leader);
     const member = [leader, followers[0], leader, followers[1]][count % 4] as MemberProcess;
     const passes = (path: string) =>
       member.until(`passes ${path}`, async () => (await member.probe(path)).status === 200);

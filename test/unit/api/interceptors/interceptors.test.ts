@@ -213,6 +213,28 @@ test('calls that require a leader fail without one, and streams after four elect
   assert.equal(clock.sleepers, 0, 'nothing is checked without streams');
 });
 
+test("the login that precedes each stream of etcd's Go client waits for a leader", async () => {
+  const { call, member } = calling();
+  const logIn = async (metadata: Record<string, string>, handler?: UnaryHandler) => {
+    member.leaderId = null;
+    const context = new TestCall({ metadata: { hasleader: 'true', ...metadata } });
+    return wordOf(await call('/etcdserverpb.Auth/Authenticate', context, undefined, handler));
+  };
+  const go = { 'client-api-version': '3.7' };
+  const failsWith =
+    (message: string, leaderId: bigint | null): UnaryHandler =>
+    (_request, _context, reply) => {
+      member.leaderId = leaderId;
+      reply({ code: Status.UNAVAILABLE, message });
+    };
+  assert.equal(await logIn(go), 'ok');
+  assert.equal(await logIn(go, failsWith('wrong password', MEMBER_ID)), 'wrong password');
+  assert.equal(await logIn(go, failsWith('timed out', null)), 'no leader');
+  assert.equal(await logIn({}), 'no leader', 'our client tries another member instead');
+  const read = new TestCall({ metadata: { hasleader: 'true', ...go } });
+  assert.equal(wordOf(await call(RANGE, read)), 'no leader');
+});
+
 test('logs slow calls with their sizes, at most one per method in ten seconds', async () => {
   const { call, clock, lines } = calling({ isEnabled: false });
   const request = PutRequest.encode({ key: 'k', value: Buffer.from('secret') });

@@ -24,13 +24,25 @@ func must[T any](value T, err error) T {
 	return value
 }
 
+func connect(endpoints ...string) *clientv3.Client {
+	config := clientv3.Config{Endpoints: endpoints, Username: "root", Password: "secret"}
+	return must(clientv3.New(config))
+}
+
 func main() {
 	background := context.Background()
-	client := must(clientv3.New(clientv3.Config{Endpoints: os.Args[1:]}))
+	client := connect(os.Args[1:]...)
 	session := must(concurrency.NewSession(client, concurrency.WithTTL(10)))
 	mutex := concurrency.NewMutex(session, "go/lock")
 	must(0, mutex.Lock(background))
-	events := client.Watch(background, key, clientv3.WithRev(mutex.Header().Revision))
+	// Like etcdctl, the watches require a leader. The client logs in before each new stream.
+	needsLeader := clientv3.WithRequireLeader(background)
+	start := clientv3.WithRev(mutex.Header().Revision)
+	watches := []clientv3.WatchChan{client.Watch(needsLeader, key, start)}
+	for _, endpoint := range os.Args[1:] {
+		watches = append(watches, connect(endpoint).Watch(needsLeader, key, start))
+		watches = append(watches, connect(os.Args[1:]...).Watch(needsLeader, key, start))
+	}
 	running, stop := context.WithCancel(background)
 	go func() {
 		must(io.Copy(io.Discard, os.Stdin))
@@ -54,14 +66,26 @@ func main() {
 		failures = append(failures, "lost the lock")
 	}
 	last := must(client.Get(background, key)).Kvs[0].Version
-	for seen := int64(0); seen < last; {
-		response := <-events
-		for _, event := range must(response.Events, response.Err()) {
-			if event.Kv.Version != seen+1 {
-				failures = append(failures, "missed an event")
-			}
-			seen = event.Kv.Version
+	for _, events := range watches {
+		if err := readAll(events, last); err != nil {
+			failures = append(failures, "watch: "+err.Error())
 		}
 	}
 	fmt.Println(string(must(json.Marshal(map[string]any{"calls": calls, "failures": failures}))))
+}
+
+// readAll expects one event for each version of the key, up to last.
+func readAll(events clientv3.WatchChan, last int64) error {
+	for seen := int64(0); seen < last; {
+		response, isOpen := <-events
+		if !isOpen || response.Err() != nil {
+			return fmt.Errorf("ended: %v", response.Err())
+		}
+		for _, event := range response.Events {
+			if seen++; event.Kv.Version != seen {
+				return fmt.Errorf("missed version %d", seen)
+			}
+		}
+	}
+	return nil
 }
