@@ -109,19 +109,17 @@ export class JwtTokens implements TokenScheme {
 
   verify(token: string, call: WaitingCall): Credentials | null | Promise<Credentials | null> {
     if (token.length > MAX_HASHED_LENGTH) return this.#reject('too long');
-    return (
-      this.#cached(token) ??
-      this.#verifying.run(call, async (endTurn) => {
-        // Check the cache again, because a call ahead in the queue may have verified the same
-        // token.
-        const cached = this.#cached(token);
-        if (cached) return cached;
-        endTurn();
-        const caller = await this.#verifySignature(token);
-        if (caller === null) this.#verifying.onFailed(call);
-        return caller;
-      })
-    );
+    // Do not warn when an accepted token expires, because an open watch keeps using it.
+    if (this.#known.has(token)) return this.#cached(token);
+    return this.#verifying.run(call, async (endTurn) => {
+      // Check the cache again, because a call ahead in the queue may have verified the same token.
+      const cached = this.#cached(token);
+      if (cached) return cached;
+      endTurn();
+      const caller = await this.#verifySignature(token);
+      if (caller === null) this.#verifying.onFailed(call);
+      return caller;
+    });
   }
 
   #cached(token: string): Credentials | null {

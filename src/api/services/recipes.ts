@@ -13,7 +13,7 @@ import {
   waitForOwnership,
 } from '../../coordination/recipes/lock-queue.js';
 import { isCreatedAt, type KeySelector, prefixRange } from '../../coordination/values.js';
-import { asOfNow } from '../../kv/auth/permissions.js';
+import { asOfNow, type Credentials } from '../../kv/auth/permissions.js';
 import { type KeyString, keyToBytes, toKeyString } from '../../kv/key.js';
 import type { Clock } from '../../lib/clock.js';
 import { asError } from '../../lib/errors.js';
@@ -73,6 +73,7 @@ export class RecipeStore implements QueueStore {
    * member could then refuse a call that has already written.
    */
   readonly budget: CallBudget;
+  #caller: Credentials | null;
   #largestBytes = 0;
   /** If true, `txn` retries, because a refusal would tell the client that nothing was applied. */
   hasWritten = false;
@@ -83,7 +84,8 @@ export class RecipeStore implements QueueStore {
     private readonly context: Pick<CallContext, 'budget' | 'caller' | 'remainingMs'>,
     private readonly signal: AbortSignal,
   ) {
-    const { budget } = context;
+    const { budget, caller = null } = context;
+    this.#caller = caller;
     this.budget = {
       ...MEMBER_BUDGET,
       owner: budget.owner,
@@ -95,7 +97,7 @@ export class RecipeStore implements QueueStore {
 
   /** Returns a store whose requests continue after the client's call has ended. */
   detached(owner: Owner = this.budget.owner): RecipeStore {
-    const { caller = null } = this.context;
+    const caller = this.#caller;
     const context = { budget: { ...MEMBER_BUDGET, owner }, caller, remainingMs: Infinity };
     return new RecipeStore(this.parts, context, this.signal);
   }
@@ -110,7 +112,7 @@ export class RecipeStore implements QueueStore {
     request: Input<Request>,
   ): Promise<Response> {
     const { services, clock } = this.parts;
-    const { budget, caller = null, remainingMs } = this.context;
+    const { budget, remainingMs } = this.context;
     const bytes = toBuffer(method.request.encode(request));
     this.#charge(bytes);
     if (budget.isCancelled) throw new StatusError(CANCELLED);
@@ -118,13 +120,15 @@ export class RecipeStore implements QueueStore {
       services.unary(
         method.path,
         bytes,
-        new LocalCall(clock, this.budget, caller, remainingMs),
+        new LocalCall(clock, this.budget, this.#caller, remainingMs),
         (failure, reply) => {
           if (failure) reject(new ChannelError(failure.code, failure.message));
           else resolve(reply as Uint8Array);
         },
       );
     });
+    // As for a watch, the token only has to be current for the first access to keys.
+    if (method.service === KVService.Txn.service) this.#caller &&= asOfNow(this.#caller);
     // A waiting call keeps the responses of its transactions, with the values of other candidates.
     if (method.path === KVService.Txn.path) this.#charge(response);
     return method.response.decode(toBuffer(response));
@@ -183,7 +187,7 @@ export class RecipeStore implements QueueStore {
     isLast: (event: KeyChange) => boolean,
   ): Promise<void> {
     const { signal } = this;
-    const { caller = null } = this.context;
+    const caller = this.#caller;
     const { member } = this.parts;
     const range = { key: toKeyString(toBuffer(key)), rangeEnd: toKeyString(toBuffer(rangeEnd)) };
     const checkPermission = () =>

@@ -95,6 +95,14 @@ test('rejects an expired token, even if it was verified before', async () => {
   assert.ok(await verify(token));
   time.now += 1_000;
   assert.equal(await verify(token), null);
+  assert.deepEqual(reasons(), []);
+});
+
+test('warns about a token that has expired before its first use, as after clock drift', async () => {
+  const { issue, verify, time, reasons } = jwt();
+  const token = await issue();
+  time.now += TTL_MS;
+  assert.equal(await verify(token), null);
   assert.deepEqual(reasons(), ['ERR_JWT_EXPIRED']);
 });
 
