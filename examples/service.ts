@@ -31,11 +31,13 @@ const app = Fastify({ logger: true });
 // Handle signals before the start, which can wait for a long time. The first process of a container
 // ignores a signal for which it has no handler.
 const stopping = new AbortController();
-async function stop(): Promise<void> {
+const signalled = new Promise((resolve) => process.on('SIGTERM', resolve).on('SIGINT', resolve));
+void signalled.then(async () => {
+  // Under `npm start`, one signal can arrive twice. Only a later Ctrl-C ends the process at once.
+  setTimeout(() => process.removeAllListeners('SIGINT'), 500).unref();
   if (app.server.listening) await app.close(); // waits for requests
   stopping.abort();
-}
-process.once('SIGTERM', () => void stop()).once('SIGINT', () => void stop());
+});
 
 try {
   // Without dataDir, the member's files are in TMPDIR. A replica reuses them after a crash, and

@@ -8,6 +8,24 @@ import { addressToBind } from '../net/listener.js';
  */
 export const STOP_WITH_STDIN = 'RAFTKV_STOP_WITH_STDIN';
 
+/** `npm start` forwards a signal that its child may also get directly, for example at Ctrl-C. */
+const SIGNAL_COPY_MS = 500;
+
+/** Listens for signals, but ignores one that repeats within SIGNAL_COPY_MS. */
+export function onSignals(
+  signals: readonly NodeJS.Signals[],
+  listener: (signal: NodeJS.Signals) => void,
+): void {
+  for (const signal of signals) {
+    let handledAt = -Infinity;
+    process.on(signal, () => {
+      if (performance.now() - handledAt < SIGNAL_COPY_MS) return;
+      listener(signal);
+      handledAt = performance.now();
+    });
+  }
+}
+
 /**
  * Returns an AbortSignal that fires when the process receives SIGINT, SIGTERM, SIGHUP or SIGBREAK
  * (Ctrl-Break on Windows), so that a command can release its resources before it exits. The abort
@@ -15,12 +33,10 @@ export const STOP_WITH_STDIN = 'RAFTKV_STOP_WITH_STDIN';
  */
 export function interruption(onEach?: (signal: NodeJS.Signals) => void): AbortSignal {
   const interrupt = new AbortController();
-  for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGBREAK'] as const) {
-    process.on(signal, () => {
-      interrupt.abort(signal);
-      onEach?.(signal);
-    });
-  }
+  onSignals(['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGBREAK'], (signal) => {
+    interrupt.abort(signal);
+    onEach?.(signal);
+  });
   return interrupt.signal;
 }
 

@@ -28,7 +28,7 @@ import { explainFileError, hasData } from '../storage/data-directory.js';
 import { releaseOutputFilesAtExit, startExitWatchdog } from './exit.js';
 import { ignorePipeErrors, note, writeOut } from './output.js';
 import { parseCommandLine } from './parse.js';
-import { STOP_WITH_STDIN } from './processes.js';
+import { onSignals, STOP_WITH_STDIN } from './processes.js';
 
 /** Exit codes of `raftkv server`. */
 const OK = 0;
@@ -193,7 +193,7 @@ async function serve(
       // A key file may be a pipe that never closes. A signal can interrupt reading from such a pipe
       // only if the signal has no handler, so the handlers are installed after the keys have been
       // read.
-      onKeysRead: () => STOP_SIGNALS.forEach((signal) => process.on(signal, onSignal)),
+      onKeysRead: () => onSignals(STOP_SIGNALS, onSignal),
       reload,
       onRejoined: reportReady,
       signal: aborted.signal,
@@ -385,4 +385,6 @@ function wasRemoved(error: Error): boolean {
  * arrives during the shutdown, the process exits immediately. On Windows, these signals are caused
  * by Ctrl-C, Ctrl-Break, and closing the console.
  */
-const STOP_SIGNALS = IS_WINDOWS ? ['SIGINT', 'SIGBREAK', 'SIGHUP'] : ['SIGTERM', 'SIGINT'];
+const STOP_SIGNALS: NodeJS.Signals[] = IS_WINDOWS
+  ? ['SIGINT', 'SIGBREAK', 'SIGHUP']
+  : ['SIGTERM', 'SIGINT'];

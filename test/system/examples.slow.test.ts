@@ -5,6 +5,7 @@ import { dirname, join, resolve } from 'node:path';
 import { after, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
+import { DOUBLED_SIGNALS } from '../support/signals.js';
 import { until } from '../support/until.js';
 import { Running } from '../unit/cli/processes.js';
 import { cleanUp, folder } from '../unit/embed/support.js';
@@ -64,6 +65,7 @@ test('examples/service.ts shares flags and tenants, runs each tick once, and sto
       SCHEDULE: '* * * * * *',
       REPORT_MS: '100',
       TMPDIR,
+      ...DOUBLED_SIGNALS,
     };
     const replica = new Running([program], settings, { program: [process.execPath] });
     t.after(() => replica.kill());

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test, type TestContext } from 'node:test';
+import { beforeSecondSignal } from '../../support/signals.js';
 import { methods } from '../../support/wire/etcd-messages.js';
 import { callOnce, TEST_TIMEOUT_MS } from './harness.js';
 import { type Replica, Replicas } from './replicas.js';
@@ -33,6 +34,7 @@ test('a second signal ends a member whose disk hangs', options, async (t) => {
   await assert.rejects(callOnce(member.clientPort, methods.put, { key: 'k' }));
   void member.terminate();
   await member.until('begins to stop', () => log().includes('stopping member'));
+  await beforeSecondSignal();
   void member.terminate();
   assert.equal(await member.ended(), 'SIGKILL', log());
 });

@@ -5,6 +5,7 @@ import {
   HealthCheckResponse_ServingStatus,
   HealthService,
 } from '../../../src/rpc/generated/grpc.health.v1.js';
+import { beforeSecondSignal } from '../../support/signals.js';
 import { methods } from '../../support/wire/etcd-messages.js';
 import { Cluster, type MemberProcess, TEST_TIMEOUT_MS } from './harness.js';
 import { Link } from './link.js';
@@ -77,6 +78,7 @@ test('during --shutdown-delay, a member serves but is not ready', options, async
   await client.put('key', 'value');
   assert.equal((await other.probe('/can-stop')).status, 503);
 
+  await beforeSecondSignal();
   await member.terminate();
   assert.equal(await ended, 0, 'a second signal ends only the wait');
   member.start(['--shutdown-delay=100ms']);

@@ -16,6 +16,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, afterEach, before, test } from 'node:test';
 import { type EmbeddedNode, startNode } from '../../../src/index.js';
+import { beforeSecondSignal, DOUBLED_SIGNALS } from '../../support/signals.js';
 import { until } from '../../support/until.js';
 import { command } from './in-process.js';
 import { isAlive, Running, type RunningOptions } from './processes.js';
@@ -44,8 +45,9 @@ afterEach(async () => {
   for (const one of running.splice(0)) await one.kill();
 });
 
-function start(args: readonly string[], options?: RunningOptions): Running {
-  const started = new Running(args, { RAFTKV_ENDPOINTS: node.clientUrls.join() }, options);
+function start(args: readonly string[], options?: RunningOptions, environment = {}): Running {
+  const variables = { RAFTKV_ENDPOINTS: node.clientUrls.join(), ...environment };
+  const started = new Running(args, variables, options);
   running.push(started);
   return started;
 }
@@ -239,16 +241,24 @@ test('a second Ctrl-C terminates the background processes of lock', withTerminal
   assert.equal(await terminal.ended, 130);
 });
 
-test('watch passes SIGTERM to its command, and waits for it', { skip }, async () => {
-  const { line, finish } = worker();
-  await printed('put', 'watched', 'x');
-  const watching = start(['watch', 'watched', '--rev=1', '--', 'sh', '-c', `${line}; true`]);
-  await watching.said(/working/);
-  watching.signal('SIGTERM');
-  await watching.said(/got TERM[^]*waiting for/);
-  finish();
-  assert.equal(await watching.ended, 'SIGTERM');
-});
+test(
+  'watch passes SIGTERM to its command, and waits for it, even if it arrives twice',
+  { skip },
+  async () => {
+    const { line, finish } = worker();
+    await printed('put', 'watched', 'x');
+    const watching = start(
+      ['watch', 'watched', '--rev=1', '--', 'sh', '-c', `${line}; true`],
+      {},
+      DOUBLED_SIGNALS,
+    );
+    await watching.said(/working/);
+    watching.signal('SIGTERM');
+    await watching.said(/got TERM[^]*waiting for/);
+    finish();
+    assert.equal(await watching.ended, 'SIGTERM');
+  },
+);
 
 for (const [kind, script, signal] of [
   ['its command', 'exec WORK', 'SIGTERM'],
@@ -261,6 +271,7 @@ for (const [kind, script, signal] of [
     await watching.said(/working/);
     watching.signal('SIGTERM');
     await watching.said(/got TERM/);
+    await beforeSecondSignal();
     watching.signal(signal);
     await until('no process has the output open', () => !watching.isRunning);
     assert.equal(await watching.ended, signal);

@@ -7,6 +7,7 @@ import { join } from 'node:path';
 import { after, afterEach, before, test } from 'node:test';
 import { RemoteClient } from '../../../src/client/remote-client.js';
 import { KVService } from '../../../src/rpc/generated/etcdserverpb.js';
+import { beforeSecondSignal, DOUBLED_SIGNALS } from '../../support/signals.js';
 import { until } from '../../support/until.js';
 import { freePort } from '../../system/cluster/ports.js';
 import { command } from './in-process.js';
@@ -133,10 +134,13 @@ test(
         () => false,
       );
     await until('the member answers', isUp);
-    const read = assert.rejects(asking.call(KVService.Range, { key: 'k' }));
+    const read = assert.rejects(
+      asking.call(KVService.Range, { key: 'k' }, { requireLeader: false }),
+    );
     await asking.status(); // on the same connection, so the read has arrived
     member.signal('SIGTERM');
     await member.said(/stopping member/);
+    await beforeSecondSignal();
     member.signal('SIGTERM');
     assert.equal(await member.ended, 1);
     assert.match(member.stderr, /received a second signal, exiting/);
@@ -144,3 +148,21 @@ test(
     await read;
   },
 );
+
+for (const [signal, delay] of [
+  ['SIGINT', '0s'],
+  ['SIGTERM', '1s'],
+] as const) {
+  test(
+    `a ${signal} that arrives twice counts once, with a delay of ${delay}`,
+    { skip },
+    async () => {
+      const member = start([...argsOf(signal), `--shutdown-delay=${delay}`], DOUBLED_SIGNALS);
+      await member.said(/ready to serve client requests/);
+      const signalledAt = performance.now();
+      member.signal(signal);
+      assert.equal(await member.ended, 0, member.stderr);
+      assert.ok(performance.now() - signalledAt >= parseInt(delay) * 1000);
+    },
+  );
+}

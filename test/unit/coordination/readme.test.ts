@@ -44,7 +44,11 @@ test('the example of the README goes through a deploy, a crash, an outage and a 
       tenantIds: ['x', 'y', 'z'],
       syncTenant: (item: string) => owners.set(item, host),
     });
-    return { ...joined, terminate: () => process.emit('SIGTERM') };
+    const terminate = () => {
+      process.emit('SIGTERM');
+      assert.ok(process.emit('SIGTERM'), 'a copy of the signal would end the process');
+    };
+    return { ...joined, terminate };
   };
   const startAll = () => Promise.all([...'abc'].map((host) => start(host)));
   let replicas = await startAll();

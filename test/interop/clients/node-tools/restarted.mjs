@@ -3,7 +3,10 @@ import { startNode } from 'raftkv';
 
 const node = await startNode({ name: 'dev', dataDir: 'data/restarted' });
 for (const signal of ['SIGINT', 'SIGTERM', 'SIGUSR2']) {
-  process.once(signal, () => node.close().then(() => process.exit()));
+  process.on(signal, () => {
+    setTimeout(() => process.removeAllListeners('SIGINT'), 500); // for a second Ctrl-C
+    node.close().then(() => process.exit());
+  });
 }
 await node.ready();
 const coordinator = node.coordinator();
