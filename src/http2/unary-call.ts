@@ -19,6 +19,7 @@ export class UnaryCall extends Call implements UnaryContext {
   #request: Buffer | null = null;
   #hasBegun = false;
   #onCancel: (() => void) | null = null;
+  #endsSoon = false;
 
   constructor(
     connection: Connection,
@@ -94,7 +95,8 @@ export class UnaryCall extends Call implements UnaryContext {
     this.connection.onSent();
   };
 
-  onCancel(listener: (() => void) | null): void {
+  onCancel(listener: (() => void) | null, endsSoon = false): void {
+    this.#endsSoon = endsSoon;
     this.#onCancel = listener;
   }
 
@@ -105,12 +107,9 @@ export class UnaryCall extends Call implements UnaryContext {
     this.#onCancel?.();
   }
 
-  /**
-   * Ends the call if it has a cancel listener. Such a call is waiting for an event, for example the
-   * release of a lock, so it might never end by itself.
-   */
+  /** Ends the call if it waits for an event that may never come, such as the release of a lock. */
   drain(status: CallStatus): void {
-    if (this.#onCancel) this.failWith(status);
+    if (this.#onCancel && !this.#endsSoon) this.failWith(status);
   }
 }
 

@@ -178,8 +178,10 @@ export interface UnaryContext extends CallContext {
    * Sets a listener that is called once if the call ends before the handler has replied. This
    * happens when the client cancels the call, the deadline passes, or the server stops. The
    * listener replaces any earlier one. Pass null to remove the listener.
+   *
+   * @param endsSoon whether a stopping server should wait for the call instead of ending it
    */
-  onCancel(listener: (() => void) | null): void;
+  onCancel(listener: (() => void) | null, endsSoon?: boolean): void;
 }
 
 /**

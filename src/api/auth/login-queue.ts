@@ -74,7 +74,7 @@ export class LoginQueue {
     return new Promise((resolve, reject) => {
       const run: Job['run'] = async (endTurn) => {
         let isCancelled = false;
-        call.onCancel(() => (isCancelled = true));
+        call.onCancel(() => (isCancelled = true), true);
         try {
           const result = await work(endTurn);
           if (isCancelled) reject(CANCELLED);
@@ -89,7 +89,7 @@ export class LoginQueue {
         call.onCancel(null);
         connection.jobs.delete(job);
         reject(CANCELLED);
-      });
+      }, true);
       connection.jobs.add(job);
       if (!this.#connections.has(address)) this.#place(connection);
       if (!this.#isRunning) void this.#runAll();

@@ -23,6 +23,7 @@ export class GatewayCall implements UnaryContext {
   readonly #connection: HttpConnection;
   readonly #begunAt: number;
   #onCancel: (() => void) | null = null;
+  #endsSoon = false;
 
   constructor(
     readonly request: IncomingMessage,
@@ -54,7 +55,8 @@ export class GatewayCall implements UnaryContext {
     return Array.isArray(found) ? found[0] : found;
   }
 
-  onCancel(listener: (() => void) | null): void {
+  onCancel(listener: (() => void) | null, endsSoon = false): void {
+    this.#endsSoon = endsSoon;
     this.#onCancel = listener;
   }
 
@@ -114,12 +116,9 @@ export class GatewayCall implements UnaryContext {
     this.#onCancel?.();
   }
 
-  /**
-   * Called when the server stops. Fails the call if it has a cancel listener, because such a call
-   * is waiting for an event and may never end by itself.
-   */
+  /** Called when the server stops. Fails the call if it waits for an event that may never come. */
   drain(): void {
-    if (this.#onCancel) this.fail(SERVER_STOPPED);
+    if (this.#onCancel && !this.#endsSoon) this.fail(SERVER_STOPPED);
   }
 }
 

@@ -276,7 +276,7 @@ export class Recipes {
   ): [string, UnaryHandler] {
     return unary(method, this.parts.logger, (request, context, requestBytes) => {
       const cancelled = new AbortController();
-      context.onCancel(() => cancelled.abort());
+      context.onCancel(() => cancelled.abort(), !method.blocking);
       // Under memory pressure, refuse only the calls that wait (Lock and Campaign). Other calls are
       // short, and some of them, such as Unlock, free memory by letting a waiting call finish.
       if (method.blocking && !context.budget.mayGrow) throw new StatusError(TOO_MANY_REQUESTS);

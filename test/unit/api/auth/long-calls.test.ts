@@ -1,4 +1,4 @@
-// Calls that outlive their JWT, on a real member.
+// Calls that are in flight while their JWT becomes outdated, or while the member stops.
 import assert from 'node:assert/strict';
 import { createSecretKey } from 'node:crypto';
 import { test, type TestContext } from 'node:test';
@@ -37,7 +37,8 @@ async function start(t: TestContext) {
   const keys = { signMethod: 'HS256', signing: key, verifying: key };
   const tokens = new JwtTokens(member, { ...keys, ttlMs: TTL_MS, now: () => time.now }, logger);
   const { table } = clientServices(member, logger, { tokens, passwordCost: 4 });
-  const channel = new GrpcChannel((await serve({ table })).hostAndPort);
+  const { server, hostAndPort } = await serve({ table });
+  const channel = new GrpcChannel(hostAndPort);
   t.after(() => channel.close());
 
   const call = async <In, Out>(
@@ -85,6 +86,8 @@ async function start(t: TestContext) {
   }
   await call(AuthService.AuthEnable, {});
   return {
+    member,
+    server,
     call,
     asRoot,
     open,
@@ -160,4 +163,14 @@ test('the probe of a watch whose token has expired causes no warning', async (t)
   send({ requestUnion: { case: 'createRequest', value: { key: 'b', startRevision: -1 } } });
   await hears(2);
   assert.deepEqual(lines, []);
+});
+
+test('a stopping member completes a login, but ends a waiting Lock', async (t) => {
+  const { member, server, call, queued, token } = await start(t);
+  const lock = assert.rejects(call(Lock, { name, lease: 2n }, token), /server stopped/);
+  await queued(2);
+  const read = t.mock.method(member, 'linearizableRead', () => lock);
+  const login = call(AuthService.Authenticate, { name: 'alice', password });
+  await until('the login waits', () => read.mock.callCount() > 0);
+  await Promise.all([login, server.close(60_000)]);
 });
