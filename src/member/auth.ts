@@ -85,13 +85,15 @@ export class MemberAuth {
 
   /**
    * Whether a request that this leader executes itself was authorized against other users than the
-   * current ones. Its sender must then catch up and check the permission again.
+   * current ones. Its sender must then catch up and check the permission again. It repeats the
+   * request with the version 0, so that frequent changes of the users cannot hold it up.
    *
    * @param version the sender's `AuthView.version`. It is 0 if the request needs no permission, or
    *   if the sender is older than 1.0.0-rc.4
    */
   isOutdated(version: number): boolean {
-    return version !== 0 && this.view.isEnabled && version !== this.view.version;
+    if (version === 0) return false;
+    return this.isBehind || (this.view.isEnabled && version !== this.view.version);
   }
 }
 

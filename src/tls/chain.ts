@@ -65,10 +65,11 @@ const leaked = new Map<string, X509Certificate[]>();
 function readSent(socket: TLSSocket, own: X509Certificate): X509Certificate[] {
   const known = leaked.get(own.fingerprint256);
   if (known?.every(isCurrent)) return known;
-  if (leakedBytes > MAX_LEAKED_BYTES) {
+  // A second reading would let one peer use up the limit.
+  if (known || leakedBytes > MAX_LEAKED_BYTES) {
     throw new Error(
-      'too many peers have sent irregular certificate chains; remove expired certificates ' +
-        'from this chain and put it in order, or run the member with Node.js 24',
+      'cannot check this irregular certificate chain; remove expired certificates ' +
+        'from it and put it in order, or run the member with Node.js 24',
     );
   }
   const sent = withIssuers(socket.getPeerX509Certificate());

@@ -24,7 +24,7 @@ const NO_PASSWORD = { noPassword: true };
 
 /**
  * A valid request for each method. Null stands for a method that needs no permission, or that the
- * member answers from its own old data without waiting.
+ * member answers here before it has caught up. unit/api/auth/second-check.test.ts covers those.
  */
 const requests = (memberId: bigint): Record<string, object | null> => ({
   'KV/Range': { key: 'secret' },
@@ -194,7 +194,12 @@ const STORIES: Record<string, Story> = {
 };
 
 /** Makes calls at a member that has missed a change of the users, and then lets it catch up. */
-async function callOutdatedMember(story: Story, role: string, names?: readonly string[]) {
+async function callOutdatedMember(
+  story: Story,
+  role: string,
+  names?: readonly string[],
+  isUnchanged = false,
+) {
   const started = await cluster();
   const { sim, voters, leader, callerAt } = started;
   const credentials = await story.before(started);
@@ -218,6 +223,8 @@ async function callOutdatedMember(story: Story, role: string, names?: readonly s
   const before = peerURLs();
 
   const all = requests(host.id);
+  if (isUnchanged)
+    {all['Cluster/MemberUpdate'] = { ID: host.id, peerURLs: [`http://${host.name}:2380`] };}
   const wanted = names ?? Object.keys(all).filter((name) => all[name]);
   for (const method of METHODS.values()) {
     const request = all[nameOf(method)];
@@ -283,4 +290,36 @@ test('root gets a backup and the plan of a repair from a member without a majori
   }
   await sim.until('all calls have ended', () => outcomes.size === names.length);
   assert.deepEqual(outcomes, new Map(names.map((name) => [name, 'ok'])));
+});
+
+test('a change that has no effect does not reveal the members to a caller without a login', async () => {
+  const story = STORIES['authentication was enabled'] as Story;
+  const { outcomes } = await callOutdatedMember(story, 'follower', ['Cluster/MemberUpdate'], true);
+  assert.deepEqual([...outcomes.values()], ['user name is empty']);
+});
+
+test('frequent changes of the roles hold up neither renewals nor membership changes', async () => {
+  const { sim, voters, leader, change, callerAt } = await cluster();
+  await change(AuthOperation.enable);
+  await sim.settle();
+  let roles = 0;
+  let isChanging = true;
+  const addRole = (): void => {
+    const request = etcd.AuthRoleAddRequest.encode({ name: `role ${roles++}` });
+    const command = encodeAuthCommand(AuthOperation.roleAdd, request);
+    leader().propose(CommandKind.auth, command, { caller: AS_ROOT }, () => isChanging && addRole());
+  };
+  sim.cluster.links.fate = () => [10];
+  for (let loops = 0; loops < 3; loops++) {
+    addRole();
+    await sim.pass(7);
+  }
+  const outcomes = new Map<string, string>();
+  const call = callerAt(voters[1], outcomes);
+  const update = { ID: voters[1].id, peerURLs: ['http://elsewhere:2380'] };
+  call(etcd.LeaseService.LeaseKeepAlive, { ID: LEASE }, certificateOf('root')());
+  call(etcd.ClusterService.MemberUpdate, update, certificateOf('root')());
+  await sim.pass(1000);
+  isChanging = false;
+  assert.deepEqual([...outcomes.values()], ['ok', 'ok']);
 });

@@ -36,10 +36,10 @@ type Decision = CallStatus | null | Promise<CallStatus | null>;
  * have missed a change of the users, and may catch up while the call waits. Therefore:
  *
  * - The state machine checks requests for keys, and all commands, when it executes them.
- * - Other calls are checked again by `call.reauthorize`, after each linearizable read and before a
+ * - Other calls are checked again by `call.reauthorize`: in `linearizableRead`, and before a
  *   read-only method responds.
- * - The leader executes membership changes and lease renewals only if they were checked against its
- *   own version of the users (`MemberAuth.isOutdated`).
+ * - The leader returns a membership change or a lease renewal for that second check if its sender
+ *   had another version of the users (`MemberAuth.isOutdated`).
  */
 export class Authorizer {
   /** The calls that wait until this member has applied a change of users or roles. */
@@ -106,8 +106,10 @@ export class Authorizer {
     waiting: WaitingCall,
     access = method.access,
   ): Decision {
+    // The KV service is the hot path, and the state machine checks it. A later message of a stream
+    // must not replace the second check, because the handler is still working on the first one.
     if (access !== 'ANYBODY' && method.service !== KVService.Put.service) {
-      call.reauthorize = this.#secondCheck(access, call, known, waiting);
+      call.reauthorize ??= this.#secondCheck(access, call, known, waiting);
     }
     // A call normally waits until the member has applied pending changes of users and roles.
     // Diagnostic calls skip this wait, so that the member can report its status even when it cannot

@@ -15,6 +15,7 @@ import {
   type UnaryReply,
 } from '../../rpc/handlers.js';
 import type { Method } from '../../rpc/service.js';
+import { EtcdError } from '../../rpc/status.js';
 import { MalformedMessageError } from '../../rpc/wire.js';
 import {
   CONTEXT_CANCELED,
@@ -113,7 +114,8 @@ export class Interceptors {
       const idleMsBefore = this.#slowRequests.idleMsAt(begunAt);
       const endTrace = tracing?.begin(method, call);
       const end: UnaryReply = (failure, response) => {
-        if (failure && waitsForLeader(method, call) && lacksLeader(member, call)) {
+        const hasTimedOut = failure?.message === EtcdError.timeout;
+        if (hasTimedOut && waitsForLeader(method, call) && lacksLeader(member, call)) {
           failure = NO_LEADER;
         }
         reply(failure, response);

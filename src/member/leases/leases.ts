@@ -93,7 +93,7 @@ export class Leases {
   /**
    * Renews the lease at the leader. The caller needs write permission for the keys of the lease.
    */
-  async keepAlive(id: LeaseId, call: RequestContext = {}): Promise<LeaseRenewed> {
+  async keepAlive(id: LeaseId, call: RequestContext = {}, isRetry = false): Promise<LeaseRenewed> {
     if (call.budget) this.context.admission.leaseHolders.add(call.budget.owner);
     const kv = this.context.kv();
     const permissions = kv.permissionsFor(call.caller ?? null);
@@ -103,11 +103,11 @@ export class Leases {
     // Only root may renew it, because otherwise any user could keep writes blocked.
     if (id === kv.restoreId) permissions?.checkRoot();
     const { revision } = kv;
-    const authVersion = kv.auth.version;
+    const authVersion = isRetry ? 0 : kv.auth.version;
     const ttlSeconds = await this.#askLeader({ id, isRenewal: true, authVersion }, call);
     if (ttlSeconds !== AUTHORIZE_AGAIN) return { ttlSeconds, revision };
     await this.barrier.passed(call);
-    return this.keepAlive(id, call);
+    return this.keepAlive(id, call, true);
   }
 
   /** If `withKeys` is true, the caller needs read permission for the keys of the lease. */

@@ -1,4 +1,4 @@
-import { changesAuth, mayEndLease } from '../../kv/command-table.js';
+import { mayEndLease } from '../../kv/command-table.js';
 import { CommandKind } from '../../kv/commands.js';
 import { recordedSeconds, type StoredLease } from '../../kv/lease-table.js';
 import { LeaseExpire } from '../../rpc/generated/raftkv.commands.js';
@@ -14,7 +14,7 @@ import type { Checkpoints } from './checkpoints.js';
  * its checkpoint is being cleared.
  */
 export const ASK_AGAIN = -2;
-/** The response to a renewal whose permission must be checked again; see `MemberAuth.isOutdated`. */
+/** The response to a renewal that must be authorized again; see `MemberAuth.isOutdated`. */
 export const AUTHORIZE_AGAIN = -3;
 /**
  * The maximum number of leases whose expiry is proposed but not yet applied. Since `step` runs
@@ -97,8 +97,8 @@ export class Lessor {
    * Whether all requests are renewals that can be answered before the entries up to `readIndex` are
    * applied. As in etcd, answering early lets clients renew their leases while a large command is
    * applied. Answering early is not allowed if an unapplied entry may grant or end one of the
-   * leases, or change the users, because a follower may already have applied that entry and
-   * returned its result to a client.
+   * leases, because a follower may already have applied that entry and returned its result to a
+   * client.
    */
   #canRenew(requests: readonly LeaseTimeRequest[], readIndex: number): boolean {
     const { kv, consensus, lastApplied } = this.context;
@@ -106,8 +106,7 @@ export class Lessor {
     if (!requests.every(({ id, isRenewal }) => isRenewal && leases.find(id))) return false;
     const ids = new Set(requests.map(({ id }) => id));
     for (let index = lastApplied() + 1; index <= readIndex; index++) {
-      const { payload } = consensus.log.at(index);
-      if (mayEndLease(payload, ids) || changesAuth(payload)) return false;
+      if (mayEndLease(consensus.log.at(index).payload, ids)) return false;
     }
     return true;
   }

@@ -88,7 +88,7 @@ export class Membership {
     } catch (error) {
       if (error !== OUTDATED) throw error;
       await this.barrier.passed(call);
-      return this.change(change, call);
+      return this.change(change, { remainingMs: deadline - clock.now() });
     }
     return kv().members();
   }

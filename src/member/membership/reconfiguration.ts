@@ -150,7 +150,7 @@ export class ReconfigurationQueue {
         hasSuccessor = await this.#canOthersLead();
         continue;
       }
-      if (this.canAppend && !this.isMovingVotes() && !this.auth.isBehind) {
+      if (this.canAppend && !this.isMovingVotes()) {
         const answer = this.#attempt(request, emptyIndex, hasSuccessor);
         if (answer) return answer;
         emptyIndex ??= this.node.appendEmptyEntry();
@@ -201,13 +201,9 @@ export class ReconfigurationQueue {
     const kv = this.context.kv();
     const { change, isRepeated } = request;
     const membership = { members: kv.members(), removed: kv.removedMembers };
-    if (
-      this.#applied.has(changeKey(request)) ||
-      (isRepeated && isAlreadyApplied(change, membership))
-    ) {
-      return { case: 'done', value: true };
-    }
+    if (this.#applied.has(changeKey(request))) return { case: 'done', value: true };
     if (this.auth.isOutdated(request.authVersion)) return { case: 'outdated', value: true };
+    if (isRepeated && isAlreadyApplied(change, membership)) return { case: 'done', value: true };
 
     const lastIndex = emptyIndex === null ? this.context.consensus.log.lastIndex : emptyIndex - 1;
     const refusal = this.#check(change, lastIndex, 0);

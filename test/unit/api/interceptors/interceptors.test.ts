@@ -5,7 +5,7 @@ import { MemberError } from '../../../../src/member/errors.js';
 import { PutRequest, RangeRequest } from '../../../../src/rpc/generated/etcdserverpb.js';
 import type { CallContext, StreamHandler, UnaryHandler } from '../../../../src/rpc/handlers.js';
 import { MEMBER_BUDGET } from '../../../../src/rpc/handlers.js';
-import { Status } from '../../../../src/rpc/status.js';
+import { EtcdError, Status } from '../../../../src/rpc/status.js';
 import { until } from '../../../support/until.js';
 import { TestCall, userOf, withToken, wordOf } from '../auth/support.js';
 import { MEMBER_ID } from '../fake-member.js';
@@ -229,7 +229,7 @@ test("the login that precedes each stream of etcd's Go client waits for a leader
     };
   assert.equal(await logIn(go), 'ok');
   assert.equal(await logIn(go, failsWith('wrong password', MEMBER_ID)), 'wrong password');
-  assert.equal(await logIn(go, failsWith('timed out', null)), 'no leader');
+  assert.equal(await logIn(go, failsWith(EtcdError.timeout, null)), 'no leader');
   assert.equal(await logIn({}), 'no leader', 'our client tries another member instead');
   const read = new TestCall({ metadata: { hasleader: 'true', ...go } });
   assert.equal(wordOf(await call(RANGE, read)), 'no leader');
