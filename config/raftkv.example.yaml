@@ -219,6 +219,9 @@
 # Maximum size of a client request, up to 60 MiB. Must be the same on all members.
 # max-request-bytes: 1572864
 
+# Maximum size of a response with several keys. The member can need three times as much memory. 0 selects a fifth of the memory of the container or machine beyond 128 MiB.
+# max-response-bytes: 0
+
 # Maximum number of operations in a transaction.
 # max-txn-ops: 128
 

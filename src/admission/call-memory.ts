@@ -83,6 +83,13 @@ export class CallMemory {
     );
   }
 
+  whenReserve(run: () => void): void {
+    const { memory } = this.connection;
+    const isOver = (): boolean => this.isCancelled || memory.budget.hasReserve;
+    if (isOver()) run();
+    else memory.whenRoom(isOver, run);
+  }
+
   untilCancelled<T>(callback: (value: T | undefined) => void): (value: T) => void {
     const revocable = new Revocable(callback);
     this.#revocable = revocable;

@@ -126,8 +126,8 @@ export const INVALID_AUTH_TOKEN = {
   message: EtcdError.invalidAuthToken,
 };
 export const REPLY_DISCARDED = unknown(
-  'raftkv: the request was executed, but its response is too large for the memory of this ' +
-    'member; read the keys to learn the outcome',
+  'raftkv: the request was executed, but its response is larger than the ' +
+    '--max-response-bytes of this member; read the keys to learn the outcome',
 );
 export const LEADER_TRANSFER_TIMEOUT = unknown(
   'etcdserver: request timed out, leader transfer took too long',
@@ -164,6 +164,9 @@ export function toStatus(thrown: unknown, logger: Logger): CallStatus {
     if (error.code === 'KV_RESTORE_REFUSED') {
       const reason = error.message && `: ${error.message}`;
       return failedPrecondition(ProtocolText.restoreFailed + reason);
+    }
+    if (error.code === 'KV_REPLY_TOO_LARGE' || error.code === 'KV_TXN_TOO_COSTLY') {
+      return { ...STATUSES[error.code], detail: error.message };
     }
     if (error.code !== 'KV_MALFORMED_REQUEST') return STATUSES[error.code];
     return { code: Status.INTERNAL, message: error.message };

@@ -65,7 +65,7 @@ export async function readPage<T>(keys: number, read: (limit: number) => Promise
     return await read(keys);
   } catch (thrown) {
     const isTooLarge =
-      thrown instanceof ClientError && thrown.message === ProtocolText.replyTooLarge;
+      thrown instanceof ClientError && thrown.message.startsWith(ProtocolText.replyTooLarge);
     if (!isTooLarge || keys <= 1) throw thrown;
     return readPage(Math.ceil(keys / MAX_PAGE_GROWTH), read);
   }

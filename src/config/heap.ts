@@ -43,10 +43,10 @@ const LEAST_HEAP_PART = 0.25;
 /** In a container with less memory than this, caches and queues shrink in proportion. */
 const FULL_BUFFERS_MIB = 1024;
 /**
- * The size limit for a response, as a fraction of (memory - IDLE_BYTES). A response exists twice
- * while it is built, and earlier ones may still be unread or wait for the garbage collector.
+ * The default size limit for a response, as a fraction of (memory - IDLE_BYTES). The rest is for
+ * keys, caches, and earlier responses that are still unread or wait for the garbage collector.
  */
-const REPLY_PART = 1 / 8;
+const REPLY_PART = 0.2;
 const IDLE_BYTES = 128 * MIB;
 
 /**

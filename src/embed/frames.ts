@@ -1,6 +1,7 @@
 import { ENDLESS, type Slice } from '../admission/turn-scheduler.js';
 import type { Clock } from '../lib/clock.js';
 import { Condition } from '../lib/condition.js';
+import { copyInto, type Gathered } from '../lib/parts.js';
 
 /** The size of the frame prefix: the frame length, the head length and the call id. */
 const PREFIX_BYTES = 4 + 4 + 6;
@@ -86,7 +87,7 @@ export class FrameSocket<Sent, Received> {
    * Sends a frame. `body` is copied, so the caller may reuse it. If the socket is closed, the frame
    * is dropped.
    */
-  send(id: number, head: Sent | null, body: Uint8Array = EMPTY): void {
+  send(id: number, head: Sent | null, body: Gathered = EMPTY): void {
     const text = head === null ? '' : JSON.stringify(head);
     const headBytes = Buffer.byteLength(text);
     const length = PREFIX_BYTES + headBytes + body.length;
@@ -101,7 +102,7 @@ export class FrameSocket<Sent, Received> {
     output.writeUInt32LE(headBytes, at + 4);
     output.writeUIntLE(id, at + 8, 6);
     if (head !== null) output.write(text, at + PREFIX_BYTES);
-    output.set(body, at + PREFIX_BYTES + headBytes);
+    copyInto(output, at + PREFIX_BYTES + headBytes, body);
     this.#end += length;
     this.#windowBytes += length;
     if (this.#isFlushDue) return;

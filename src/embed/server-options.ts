@@ -241,6 +241,11 @@ export interface ServerOptions {
    * `1572864`.
    */
   readonly 'max-request-bytes'?: string | number | undefined;
+  /**
+   * Maximum size of a response with several keys. The member can need three times as much memory. 0
+   * selects a fifth of the memory of the container or machine beyond 128 MiB. Default: `0`.
+   */
+  readonly 'max-response-bytes'?: string | number | undefined;
   /** Maximum number of operations in a transaction. Default: `128`. */
   readonly 'max-txn-ops'?: number | undefined;
   /** Maximum number of concurrent streams per client connection. Default: `4294967295`. */

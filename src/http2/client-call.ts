@@ -1,3 +1,4 @@
+import { type Gathered } from '../lib/parts.js';
 import type { CallStatus } from '../rpc/handlers.js';
 import { Status } from '../rpc/status.js';
 import { MessageReader } from './incoming-messages.js';
@@ -15,7 +16,7 @@ export interface ReplyListener {
 
 /** The methods that a call needs from its connection. */
 export interface CallConnection {
-  send(call: ClientCall, message: Uint8Array): void;
+  send(call: ClientCall, message: Gathered): void;
   /** Sends the end of the request. */
   endRequest(call: ClientCall): void;
   /**
@@ -38,7 +39,7 @@ export class ClientCall implements SendingCall {
   /** The number of received bytes that have not been acknowledged with a WINDOW_UPDATE yet. */
   unacknowledgedBytes = 0;
   #connection: CallConnection | null = null;
-  #early: Uint8Array[] = [];
+  #early: Gathered[] = [];
   readonly #reader: MessageReader;
 
   /**
@@ -74,7 +75,7 @@ export class ClientCall implements SendingCall {
     if (this.hasEnded) connection.endRequest(this);
   }
 
-  send(message: Uint8Array): void {
+  send(message: Gathered): void {
     if (this.isOver) return;
     if (this.#connection) {
       this.#connection.send(this, message);

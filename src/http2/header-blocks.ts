@@ -75,7 +75,7 @@ export class HeaderBlocks<H extends Head> {
 
   /** Adds a fragment to the incomplete block. */
   append(bytes: Buffer, start: number, end: number): void {
-    this.#fragments.append(bytes.subarray(start, end));
+    this.#fragments.append(bytes.subarray(start, end), MAX_BLOCK_BYTES);
     if (this.#fragments.length <= MAX_BLOCK_BYTES) return;
     throw new ConnectionError(ErrorCode.ENHANCE_YOUR_CALM, 'a header block exceeds the size limit');
   }

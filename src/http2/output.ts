@@ -13,7 +13,13 @@ import {
 const BLOCK_BYTES = 64 * 1024;
 /** A block with less free space than this is not used again. */
 const MIN_LEFT_BYTES = 4 * 1024;
-const MAX_SPARE_BLOCKS = 16;
+/**
+ * Each connection that writes in a turn of the event loop needs a block. The pool keeps enough for
+ * many connections, but releases all except MIN_SPARE_BLOCKS after TRIM_MS.
+ */
+const MAX_SPARE_BLOCKS = 512;
+const MIN_SPARE_BLOCKS = 16;
+const TRIM_MS = 5000;
 
 /** A buffer for outgoing frames. The bytes before the offset `free` are in use. */
 interface Block {
@@ -28,15 +34,20 @@ interface Block {
 export class OutputPool {
   readonly #spare: Block[] = [];
   #written: Output[] = [];
+  #isTrimDue = false;
 
   take(): Block {
     return this.#spare.pop() ?? { bytes: Buffer.allocUnsafe(BLOCK_BYTES), free: 0 };
   }
 
   giveBack(block: Block): void {
-    if (BLOCK_BYTES - block.free >= MIN_LEFT_BYTES && this.#spare.length < MAX_SPARE_BLOCKS) {
-      this.#spare.push(block);
-    }
+    if (BLOCK_BYTES - block.free < MIN_LEFT_BYTES || this.#spare.length >= MAX_SPARE_BLOCKS) return;
+    if (this.#spare.push(block) <= MIN_SPARE_BLOCKS || this.#isTrimDue) return;
+    this.#isTrimDue = true;
+    setTimeout(() => {
+      this.#isTrimDue = false;
+      this.#spare.splice(MIN_SPARE_BLOCKS);
+    }, TRIM_MS).unref();
   }
 
   flushLater(output: Output): void {

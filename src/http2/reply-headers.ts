@@ -1,5 +1,5 @@
 import { type CallStatus, TOO_MANY_REQUESTS } from '../rpc/handlers.js';
-import { Status } from '../rpc/status.js';
+import { DETAIL_TRAILER, Status } from '../rpc/status.js';
 import type { Head } from './header-blocks.js';
 import {
   DEFAULT_TABLE_BYTES,
@@ -144,9 +144,12 @@ function headersAndTrailers(status: CallStatus | null): Buffer {
   return Buffer.concat([HEADERS_NOT_INDEXED, status ? failureTrailers(status) : OK_NOT_INDEXED]);
 }
 
-function failureTrailers(status: CallStatus): Buffer {
-  const code = literal(NOT_INDEXED, STATUS_FIELD, String(status.code));
-  return Buffer.concat([code, literal(NOT_INDEXED, MESSAGE_FIELD, percentEncoded(status.message))]);
+function failureTrailers({ code, message, detail }: CallStatus): Buffer {
+  return Buffer.concat([
+    literal(NOT_INDEXED, STATUS_FIELD, String(code)),
+    literal(NOT_INDEXED, MESSAGE_FIELD, percentEncoded(message)),
+    ...(detail ? [literal(NOT_INDEXED, DETAIL_TRAILER, detail)] : []),
+  ]);
 }
 
 /**

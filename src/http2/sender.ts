@@ -1,6 +1,7 @@
 import Denque from 'denque';
 import type { ConnectionMemory } from '../admission/memory-budget.js';
 import { unpooled } from '../lib/buffer-pool.js';
+import { copyInto, freeIfSingleUse, type Gathered, Parts, partsOf } from '../lib/parts.js';
 import type { CallStatus } from '../rpc/handlers.js';
 import {
   ConnectionError,
@@ -93,7 +94,7 @@ export class Sender {
    *
    * @param hadRoom see `ConnectionMemory.addUnread`
    */
-  send(call: SendingCall, message: Uint8Array, hadRoom = false): void {
+  send(call: SendingCall, message: Gathered, hadRoom = false): void {
     const { outgoing } = call;
     const size = MESSAGE_PREFIX_BYTES + message.length;
     const fitsNow =
@@ -101,7 +102,7 @@ export class Sender {
       size <= MAX_FRAME_BYTES &&
       size <= this.#window &&
       size <= outgoing.window;
-    if (fitsNow && !this.#output.isCongested) {
+    if (fitsNow && !this.#output.isCongested && !(message instanceof Parts)) {
       this.#writeMessage(call, message, size);
       return;
     }
@@ -266,7 +267,7 @@ export class Sender {
   }
 }
 
-function messagePrefix(message: Uint8Array): Buffer {
+function messagePrefix(message: Gathered): Buffer {
   const prefix = Buffer.alloc(MESSAGE_PREFIX_BYTES);
   prefix.writeUInt32BE(message.length, 1);
   return prefix;
@@ -312,18 +313,18 @@ export class Outgoing {
   }
 
   /** Queues a message with its prefix. */
-  push(message: Uint8Array): void {
+  push(message: Gathered): void {
     const parts = (this.#parts ??= new Denque());
     const prefix = messagePrefix(message);
     if (message.length < MIN_PART_BYTES) {
       const joined = this.#joinedWith(prefix.length + message.length, parts);
       joined.bytes.set(prefix, joined.end);
-      joined.bytes.set(message, joined.end + prefix.length);
+      copyInto(joined.bytes, joined.end + prefix.length, message);
       joined.end += prefix.length + message.length;
     } else {
       this.#joined = null;
       parts.push({ bytes: prefix, end: prefix.length });
-      parts.push({ bytes: unpooled(message), end: message.length });
+      for (const part of partsOf(message)) parts.push({ bytes: unpooled(part), end: part.length });
     }
     this.bytes += prefix.length + message.length;
   }
@@ -357,6 +358,7 @@ export class Outgoing {
       this.#taken = end;
       if (end < part.end) return;
       parts.shift();
+      freeIfSingleUse(part.bytes);
       if (part === this.#joined) this.#joined = null;
       this.#taken = 0;
     }

@@ -1,5 +1,6 @@
 import { SMALL_RESPONSE_BYTES } from '../admission/memory-budget.js';
 import { asError } from '../lib/errors.js';
+import { type Gathered } from '../lib/parts.js';
 import type { CallStatus, ServerStream, StreamHandler, StreamListener } from '../rpc/handlers.js';
 import { Status } from '../rpc/status.js';
 import { Call } from './call.js';
@@ -29,7 +30,7 @@ export class StreamCall extends Call implements ServerStream {
     this.#guarded(() => (this.#listener = handler(this, this)));
   }
 
-  send(message: Uint8Array): boolean {
+  send(message: Gathered): boolean {
     if (this.isOver) return true;
     if (!this.isLive) return false;
     this.meter.onSent(message.length);

@@ -1,3 +1,4 @@
+import { type Gathered } from '../lib/parts.js';
 import { voterCountProblem } from '../lib/voters.js';
 import {
   AuthUserDeleteRequest,
@@ -57,7 +58,7 @@ export function execute(
   mvcc: Mvcc,
   { members, auth, alarms, restore }: Tables,
   budget: StepBudget,
-): Buffer | Steps<Buffer> {
+): Buffer | Steps<Gathered> {
   const { kind, request } = command;
   const refusal = capabilityRefusal(kind, members.commandVersion);
   if (refusal !== null) throw refusal;
@@ -185,7 +186,7 @@ function executeRevoke(
   permissions: CallerPermissions | null,
   request: Buffer,
   budget: StepBudget,
-): Steps<Buffer> {
+): Steps<Gathered> {
   const { ID: id } = LeaseRevokeRequest.decode(request);
   permissions?.checkUser();
   permissions?.checkWriteLease(id);
@@ -201,7 +202,7 @@ function executeExpire(
   request: Buffer,
   { term }: Position,
   budget: StepBudget,
-): Buffer | Steps<Buffer> {
+): Buffer | Steps<Gathered> {
   const expiry = LeaseExpire.decode(request);
   const lease = mvcc.leases.find(expiry.id);
   if (expiry.term !== term || lease?.grantIndex !== expiry.grantIndex) return EMPTY_BODY;
@@ -227,7 +228,7 @@ function executeCheckpoints(mvcc: Mvcc, request: Buffer, position: Position): Bu
  * Deletes the keys of the lease in key order, all in the same revision. Then removes the lease
  * itself.
  */
-function* removeLease(mvcc: Mvcc, lease: StoredLease, budget: StepBudget): Steps<Buffer> {
+function* removeLease(mvcc: Mvcc, lease: StoredLease, budget: StepBudget): Steps<Gathered> {
   for (const key of yield* sortInSteps([...lease.keys], compareKeys, budget)) {
     const history = mvcc.findLive(key);
     if (history === undefined) throw new Error('a key is attached to a lease but does not exist');
@@ -245,7 +246,7 @@ function* removeLease(mvcc: Mvcc, lease: StoredLease, budget: StepBudget): Steps
  * After a user is deleted, removes each of the user's leases that has no keys. Leases with keys
  * remain, so that deleting a user neither deletes a key nor releases a lock.
  */
-function* removeEmptyLeases(mvcc: Mvcc, userDelete: Buffer, budget: StepBudget): Steps<Buffer> {
+function* removeEmptyLeases(mvcc: Mvcc, userDelete: Buffer, budget: StepBudget): Steps<Gathered> {
   const { name } = AuthUserDeleteRequest.decode(userDelete);
   for (const lease of mvcc.leases.all()) {
     if (lease.owner === name && lease.keys.size === 0) mvcc.leases.remove(lease.id);

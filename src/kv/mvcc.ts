@@ -1,4 +1,5 @@
 import { BufferPool } from '../lib/buffer-pool.js';
+import { type Gathered } from '../lib/parts.js';
 import { asKvError } from './errors.js';
 import type { KeyString } from './key.js';
 import { KeyHistory, type KeyIndex } from './key-index.js';
@@ -154,7 +155,7 @@ export class Mvcc {
   }
 
   /** Runs the steps of a command. If the command is rejected, undoes its changes. */
-  *commitOrRollBack(steps: Steps<Buffer>, budget: StepBudget): Steps<ApplyOutcome> {
+  *commitOrRollBack(steps: Steps<Gathered>, budget: StepBudget): Steps<ApplyOutcome> {
     try {
       const body = yield* steps;
       yield* this.leases.commitInSteps(budget);

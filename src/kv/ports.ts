@@ -1,4 +1,5 @@
 import { RaftkvError } from '../lib/errors.js';
+import { type Gathered } from '../lib/parts.js';
 
 /**
  * A position in the history of the key space. `main` is the revision as etcd defines it, and `sub`
@@ -28,7 +29,7 @@ export type Table = 'revision' | 'member' | 'lease' | 'auth' | 'alarm' | 'meta' 
 export interface KvWrite {
   readonly table: Table;
   readonly key: Buffer;
-  readonly value: Buffer | null;
+  readonly value: Gathered | null;
 }
 
 /**

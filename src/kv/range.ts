@@ -1,4 +1,5 @@
 import type { Slice } from '../admission/turn-scheduler.js';
+import { type Gathered, JOINED_PART_BYTES, Parts } from '../lib/parts.js';
 import {
   type RangeRequest,
   RangeRequest_SortOrder as SortOrder,
@@ -17,9 +18,10 @@ import {
   MAX_REPLY_BYTES,
   ReplyLimit,
 } from './results.js';
+import { REVISION_BYTES } from './revision-chunks.js';
 import { sortInSteps, StepBudget, type Steps } from './steps.js';
 import { encodeKeyValue } from './wire/key-value.js';
-import { encodeRangeBody, joinInSteps } from './wire/responses.js';
+import { encodeRangeBody } from './wire/responses.js';
 
 const EMPTY_RANGE: Buffer = encodeRangeBody([], false, 0);
 const ONE_KEY: Buffer = encodeRangeBody([], false, 1);
@@ -32,13 +34,6 @@ const READS_PER_KEY = 2;
  * wait during a step, but with smaller steps it takes longer to list a range.
  */
 const READ_STEP_BYTES = 128 * 1024;
-
-/**
- * A large range is encoded in parts. A part is encoded once the collected keys reach this total
- * size or this count.
- */
-const ENCODE_AFTER_BYTES = 2 * 1024 * 1024;
-const ENCODE_AFTER_KEYS = 3000;
 
 /**
  * A range or read-only transaction that is read in steps. The caller must either call step() until
@@ -71,7 +66,7 @@ export class PinnedRead implements SteppedRange {
   constructor(
     private readonly mvcc: Mvcc,
     private readonly budget: StepBudget,
-    private readonly steps: Steps<Buffer>,
+    private readonly steps: Steps<Gathered>,
     /** A lower bound on the number of keys that the read visits. */
     private readonly minKeys = 0,
   ) {
@@ -130,7 +125,7 @@ export function openRange(mvcc: Mvcc, request: RangeRequest): SteppedRange {
     return new CompleteRead({ revision: mvcc.revision, body: readOne(mvcc, request, at) });
   }
   const budget = new StepBudget(0);
-  const limit = new ReplyLimit(Math.min(MAX_REPLY_BYTES, mvcc.maxReplyBytes));
+  const limit = new ReplyLimit(Infinity, Math.min(MAX_REPLY_BYTES, mvcc.maxReplyBytes));
   const read = new RangeRead(mvcc, request, at, limit, budget);
   return new PinnedRead(mvcc, budget, read.run(), read.minKeys);
 }
@@ -157,7 +152,7 @@ export function readRange(
   current: number,
   limit: ReplyLimit,
   budget: StepBudget,
-): Steps<Buffer> {
+): Steps<Gathered> {
   const at = request.revision > 0 ? request.revision : current;
   return new RangeRead(mvcc, request, at, limit, budget).run();
 }
@@ -207,7 +202,7 @@ class RangeRead {
    * The response so far consists of the encoded parts in #parts, followed by the keys in #kvs. Keys
    * are merged into parts because one object per key would keep the garbage collector busy.
    */
-  readonly #parts: Buffer[] = [];
+  #parts: Parts | null = null;
   readonly #kvs: Buffer[] = [];
   #kvsBytes = 0;
   #addedKeys = 0;
@@ -230,7 +225,7 @@ class RangeRead {
     return Math.min(this.#indexCount ?? 0, keysToCollect(this.request));
   }
 
-  *run(): Steps<Buffer> {
+  *run(): Steps<Gathered> {
     const { mvcc, request, at, budget } = this;
     mvcc.counts.ranges++;
     if (request.rangeEnd === '') {
@@ -251,12 +246,13 @@ class RangeRead {
     // Release the selected keys and their values. A transaction keeps each finished RangeRead
     // object until the transaction ends, so these values would otherwise pile up in memory.
     this.#selected = [];
+    this.limit.assertKept();
     const last = encodeRangeBody(
       this.#kvs.splice(0),
       this.#more,
       this.#indexCount ?? this.#scanCount,
     );
-    return this.#parts.length === 0 ? last : yield* joinInSteps([...this.#parts.splice(0), last]);
+    return this.#parts?.add(last).finish() ?? last;
   }
 
   *#scan(): Steps<void> {
@@ -302,8 +298,7 @@ class RangeRead {
     const { limit } = this.request;
     if (limit <= 0 || limit > MAX_INSERTED_KEYS) {
       if (typeof sortBy !== 'number') this.#unsortedBytes += sortBy.length;
-      const isRead = this.limit.keptBytes === undefined;
-      if (isRead) assertReplyFits(this.#unsortedBytes, this.mvcc.maxReplyBytes);
+      if (!this.limit.isWrite) assertReplyFits(this.#unsortedBytes, this.mvcc.maxReplyBytes);
       selected.push({ key, history, sortBy });
       return;
     }
@@ -353,13 +348,16 @@ class RangeRead {
   #add(key: KeyString, history: KeyHistory, position: number): void {
     this.#more = this.request.limit > 0 && this.#addedKeys === this.request.limit;
     if (this.#more) return;
-    const kv = readKeyValue(this.mvcc, this.request, key, history, position);
-    this.limit.spend(kv.length + FIELD_BYTES);
-    this.budget.spend(kv.length);
     this.#addedKeys++;
-    if (this.limit.isDiscarded) return;
-    if (this.#kvsBytes >= ENCODE_AFTER_BYTES || this.#kvs.length >= ENCODE_AFTER_KEYS) {
-      this.#parts.push(encodeRangeBody(this.#kvs.splice(0), false, 0));
+    // A response that is too large is only measured, which the index can do without the values.
+    const isMeasured = this.limit.isDiscarded && !this.request.keysOnly;
+    const kv = isMeasured ? null : readKeyValue(this.mvcc, this.request, key, history, position);
+    const bytes = kv?.length ?? history.bytes(position) - REVISION_BYTES;
+    this.limit.spend(bytes + FIELD_BYTES);
+    this.budget.spend(bytes);
+    if (kv === null || this.limit.isDiscarded) return;
+    if (this.#kvsBytes >= JOINED_PART_BYTES) {
+      (this.#parts ??= new Parts()).add(encodeRangeBody(this.#kvs.splice(0), false, 0));
       this.#kvsBytes = 0;
     }
     this.#kvs.push(kv);

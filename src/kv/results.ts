@@ -1,3 +1,4 @@
+import { type Gathered } from '../lib/parts.js';
 import { KvError } from './errors.js';
 
 /**
@@ -9,7 +10,7 @@ export interface KvResult {
   /** The store's revision after the command. It goes into the response header. */
   readonly revision: number;
   /** The encoded response, with all fields except the header. */
-  readonly body: Uint8Array;
+  readonly body: Gathered;
 }
 
 /** A result, or the reason why the command has changed nothing. */
@@ -33,26 +34,38 @@ export const DISCARDED_BODY = Buffer.alloc(0);
 
 /** Limits the size of a response while it is built. */
 export class ReplyLimit {
-  #bytes = 0;
+  bytes = 0;
 
-  /** @param keptBytes for a write, the size above which its response is counted but not built */
+  /** @param keptBytes the size above which the response is counted but not built */
   constructor(
     private readonly limitBytes: number,
-    readonly keptBytes?: number,
+    private readonly keptBytes = Infinity,
+    readonly isWrite = false,
   ) {}
 
   get isDiscarded(): boolean {
-    return this.#bytes > (this.keptBytes ?? Infinity);
+    return this.bytes > this.keptBytes;
   }
 
   /** @throws KvError KV_REPLY_TOO_LARGE */
   spend(bytes: number): void {
-    assertReplyFits((this.#bytes += bytes), this.limitBytes);
+    assertReplyFits((this.bytes += bytes), this.limitBytes);
+  }
+
+  /** @throws KvError KV_REPLY_TOO_LARGE if the response to a read was not built */
+  assertKept(): void {
+    if (!this.isWrite) assertReplyFits(this.bytes, this.keptBytes);
   }
 }
 
 /** @throws KvError KV_REPLY_TOO_LARGE */
 export function assertReplyFits(bytes: number, limitBytes: number): void {
   if (bytes <= limitBytes) return;
-  throw new KvError('KV_REPLY_TOO_LARGE', `the response would be larger than ${limitBytes} bytes`);
+  const isFixed = limitBytes === MAX_TXN_REPLY_BYTES || limitBytes === MAX_REPLY_BYTES;
+  const raise = isFixed ? '' : ', or give the member more memory or a higher --max-response-bytes';
+  throw new KvError(
+    'KV_REPLY_TOO_LARGE',
+    `the response needs at least ${bytes} bytes, but the limit is ${limitBytes}; ` +
+      `request fewer keys at a time${raise}`,
+  );
 }

@@ -3,7 +3,6 @@
  * record that is larger than a segment is not cached.
  */
 const SEGMENTS = 32;
-const BYTES_PER_SLOT = 128;
 
 /**
  * The size of the header before each record in a segment: the main revision (8 bytes), the
@@ -43,7 +42,11 @@ export class RevisionCache {
   #newest = SEGMENTS;
   #freeBytes = 0;
 
-  constructor(private readonly maxBytes: number) {
+  /** @param bytesPerSlot should be well below the size of a record, so that few records collide */
+  constructor(
+    private readonly maxBytes: number,
+    private readonly bytesPerSlot = 128,
+  ) {
     this.#segmentBytes = Math.floor(maxBytes / SEGMENTS);
   }
 
@@ -76,8 +79,8 @@ export class RevisionCache {
     const segment = this.#segments[this.#newest % SEGMENTS]!;
     const at = this.#segmentBytes - this.#freeBytes;
     this.#freeBytes -= size;
-    this.#slots ??= new Float64Array(Math.ceil(this.maxBytes / BYTES_PER_SLOT));
-    this.#slots[findSlot(main, sub, this.#slots.length)] = this.#newest * this.#segmentBytes + at;
+    const slots = this.#openSlots();
+    slots[findSlot(main, sub, slots.length)] = this.#newest * this.#segmentBytes + at;
     segment.writeDoubleLE(main, at);
     segment.writeUInt32LE(sub, at + 8);
     segment.writeUInt32LE(record.length, at + 12);
@@ -86,7 +89,26 @@ export class RevisionCache {
     return copy;
   }
 
+  /**
+   * Like `add`, but only for a record that is offered for the second time, and only until the cache
+   * is full. So it never evicts a record.
+   */
+  addIfRepeated(main: number, sub: number, record: Buffer): Buffer {
+    const slots = this.#openSlots();
+    const slot = findSlot(main, sub, slots.length);
+    if (slots[slot]! > 0 || this.#newest >= 2 * SEGMENTS) return record;
+    if (slots[slot] === -main) return this.add(main, sub, record);
+    // A negative address counts as a cache miss.
+    slots[slot] = -main;
+    return record;
+  }
+
+  #openSlots(): Float64Array {
+    return (this.#slots ??= new Float64Array(Math.ceil(this.maxBytes / this.bytesPerSlot)));
+  }
+
   clear(): void {
+    this.#newest = SEGMENTS;
     this.#segments.length = 0;
     this.#slots = null;
     this.#freeBytes = 0;

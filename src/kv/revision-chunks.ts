@@ -1,4 +1,5 @@
 import { groupBy } from '../lib/group-by.js';
+import { type Gathered, LARGE_PART_BYTES, Parts } from '../lib/parts.js';
 import { DamagedStoreError, type KvStore, type KvWrite, type Revision } from './ports.js';
 
 /*
@@ -65,6 +66,15 @@ export function encodeChunk(changes: readonly StoredChange[]): Buffer {
   return chunk;
 }
 
+/** Like `encodeChunk`, but does not copy a large record, which is always alone in its chunk. */
+function gatherChunk(changes: readonly StoredChange[]): Gathered {
+  const { main, sub, kv } = changes[0]!;
+  if (kv.length < LARGE_PART_BYTES) return encodeChunk(changes);
+  const head = writeRevision(Buffer.allocUnsafe(HEAD_BYTES), 0, main, sub);
+  head.writeUInt32BE(kv.length, REVISION_BYTES);
+  return new Parts().add(head).add(kv);
+}
+
 /** Returns the changes in a chunk. Their `kv` buffers are views into the chunk, not copies. */
 export function decodeChunk(chunk: Buffer): StoredChange[] {
   const changes: StoredChange[] = [];
@@ -84,7 +94,7 @@ export function* chunkWrites(changes: Iterable<StoredChange>): Iterable<KvWrite>
   let chunk: StoredChange[] = [];
   let bytes = 0;
   const write = ({ main, sub }: Revision): KvWrite => {
-    return { table: 'revision', key: chunkKey(main, sub, chunk.length), value: encodeChunk(chunk) };
+    return { table: 'revision', key: chunkKey(main, sub, chunk.length), value: gatherChunk(chunk) };
   };
   for (const change of changes) {
     const size = HEAD_BYTES + change.kv.length;

@@ -15,11 +15,14 @@ const REMOVAL_BYTES = 256;
 
 /**
  * A record above this size is usually alone in its chunk, and the operating system already caches
- * the chunk, so caching a copy saves little. Such records therefore have a separate, small cache.
- * Single-key reads fill that cache, but range reads do not.
+ * the chunk, so caching a copy saves little unless it is read often. Such records therefore have
+ * two separate caches: a small one for single-key reads, and one for ranges that are read
+ * repeatedly. The member empties the second one regularly, so that occasional lists take no memory.
  */
 const MAX_SMALL_RECORD_BYTES = 1024;
 const LARGE_RECORDS_PART = 1 / 16;
+const LISTED_RECORDS_PART = 1 / 2;
+const LISTED_BYTES_PER_SLOT = MAX_SMALL_RECORD_BYTES / 4;
 
 export function encodeDeletion(key: KeyString, main: number): Buffer {
   return encodeKeyValue(key, 0, main, 0, EMPTY, 0n);
@@ -108,6 +111,7 @@ export class RevisionStore implements RecordTotals {
   largestBytes: number;
   readonly #smallRecords: RevisionCache;
   readonly #largeRecords: RevisionCache;
+  readonly listedRecords: RevisionCache;
   /**
    * The records of revision #unflushedFrom and all later revisions, indexed by revision and then by
    * sub-revision.
@@ -140,6 +144,7 @@ export class RevisionStore implements RecordTotals {
     this.largestBytes = totals.largestBytes;
     this.#smallRecords = new RevisionCache(cacheBytes);
     this.#largeRecords = new RevisionCache(LARGE_RECORDS_PART * cacheBytes);
+    this.listedRecords = new RevisionCache(LISTED_RECORDS_PART * cacheBytes, LISTED_BYTES_PER_SLOT);
   }
 
   /** See RevisionChunks.storedBytes. */
@@ -218,7 +223,8 @@ export class RevisionStore implements RecordTotals {
     if (known) return known;
     const record = this.#load(main, sub);
     if (record.length <= MAX_SMALL_RECORD_BYTES) return this.#smallRecords.add(main, sub, record);
-    return isScan ? record : this.#largeRecords.add(main, sub, record);
+    if (isScan) return this.listedRecords.addIfRepeated(main, sub, record);
+    return this.#largeRecords.add(main, sub, record);
   }
 
   /**
@@ -270,10 +276,15 @@ export class RevisionStore implements RecordTotals {
   clearCache(): void {
     this.#smallRecords.clear();
     this.#largeRecords.clear();
+    this.listedRecords.clear();
   }
 
   #cached(main: number, sub: number): Buffer | undefined {
-    return this.#smallRecords.get(main, sub) ?? this.#largeRecords.get(main, sub);
+    return (
+      this.#smallRecords.get(main, sub) ??
+      this.listedRecords.get(main, sub) ??
+      this.#largeRecords.get(main, sub)
+    );
   }
 
   #readUnflushed(main: number, sub: number): Buffer {

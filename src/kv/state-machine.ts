@@ -1,5 +1,6 @@
 import { asError } from '../lib/errors.js';
 import { CACHE_BYTES } from '../lib/limits.js';
+import { type Gathered } from '../lib/parts.js';
 import type { RangeRequest, TxnRequest } from '../rpc/generated/etcdserverpb.js';
 import { Member } from '../rpc/generated/raftkv.store.js';
 import { AlarmTable, decodeAlarmRecord } from './alarms.js';
@@ -314,7 +315,7 @@ export class KvStateMachine {
     this.#expectNext(index);
     const budget = this.#budget;
     budget.renew(maxKeys);
-    let body: Buffer | Steps<Buffer>;
+    let body: Buffer | Steps<Gathered>;
     try {
       body = execute(command, { index, term }, this.#mvcc, this.#tables, budget);
     } catch (error) {
@@ -373,6 +374,11 @@ export class KvStateMachine {
   openRange(request: RangeRequest): SteppedRange {
     this.#throwIfFailed();
     return openRange(this.#mvcc, request);
+  }
+
+  /** Empties the cache of large records that ranges have read. See `RevisionStore`. */
+  forgetListed(): void {
+    this.#mvcc.records.listedRecords.clear();
   }
 
   /** Reads the first part of a range. @throws KvError KV_COMPACTED, KV_FUTURE_REVISION */
@@ -465,7 +471,7 @@ export class KvStateMachine {
     this.#mvcc.records.clearCache();
   }
 
-  *#complete(steps: Steps<Buffer>, index: number, term: number): Steps<ApplyOutcome> {
+  *#complete(steps: Steps<Gathered>, index: number, term: number): Steps<ApplyOutcome> {
     try {
       const outcome = yield* this.#mvcc.commitOrRollBack(steps, this.#budget);
       this.#advance(index, term);

@@ -1,4 +1,5 @@
 import { MAX_SHARED_GETS } from '../lib/limits.js';
+import { type Gathered } from '../lib/parts.js';
 import type {
   DeleteRangeRequest,
   PutRequest,
@@ -38,13 +39,13 @@ type Operation = Simple | { readonly case: 'requestTxn'; readonly value: Branch 
  * @throws KvError KV_KEY_NOT_FOUND, KV_LEASE_NOT_FOUND, KV_FUTURE_REVISION, KV_COMPACTED,
  *   KV_REPLY_TOO_LARGE
  */
-export function* runTxn(mvcc: Mvcc, request: TxnRequest, budget: StepBudget): Steps<Buffer> {
+export function* runTxn(mvcc: Mvcc, request: TxnRequest, budget: StepBudget): Steps<Gathered> {
   mvcc.counts.txns++;
   const branch = yield* selectBranch(mvcc, request, mvcc.revision, budget);
   checkOperations(mvcc, branch, mvcc);
-  const limit = new ReplyLimit(MAX_TXN_REPLY_BYTES, mvcc.maxReplyBytes);
+  const limit = new ReplyLimit(MAX_TXN_REPLY_BYTES, mvcc.maxReplyBytes, true);
   const body = yield* execute(mvcc, branch, limit, budget);
-  return limit.isDiscarded ? DISCARDED_BODY : yield* body.finish();
+  return limit.isDiscarded ? DISCARDED_BODY : body;
 }
 
 /**
@@ -145,11 +146,11 @@ function* execute(
   branch: Branch,
   limit: ReplyLimit,
   budget: StepBudget,
-): Steps<TxnBody> {
+): Steps<Gathered> {
   const body = new TxnBody(branch.succeeded);
   for (const operation of branch.operations) {
     if (operation.case === 'requestTxn') {
-      body.addNested(yield* execute(mvcc, operation.value, limit, budget));
+      body.addResponse('requestTxn', 0, yield* execute(mvcc, operation.value, limit, budget));
     } else {
       if (budget.isOver) yield;
       const response = yield* executeOperation(mvcc, operation, limit, budget);
@@ -157,7 +158,7 @@ function* execute(
       if (!limit.isDiscarded) body.addResponse(operation.case, mvcc.visibleRevision, response);
     }
   }
-  return body;
+  return body.finish();
 }
 
 function* executeOperation(
@@ -165,7 +166,7 @@ function* executeOperation(
   operation: Simple,
   limit: ReplyLimit,
   budget: StepBudget,
-): Steps<Buffer> {
+): Steps<Gathered> {
   if (operation.case === 'requestRange') {
     return yield* readRange(mvcc, operation.value, mvcc.visibleRevision, limit, budget);
   }
@@ -205,9 +206,9 @@ function* readOnlyTxn(
   request: TxnRequest,
   start: Revisions,
   budget: StepBudget,
-): Steps<Buffer> {
+): Steps<Gathered> {
   const limit = new ReplyLimit(Math.min(MAX_TXN_REPLY_BYTES, mvcc.maxReplyBytes));
-  const begin = (operations: readonly RequestOp[]): Steps<Buffer>[] =>
+  const begin = (operations: readonly RequestOp[]): Steps<Gathered>[] =>
     operations.flatMap(({ request: one }) =>
       one?.case === 'requestRange'
         ? [readRange(mvcc, one.value, start.revision, limit, budget)]
@@ -224,7 +225,7 @@ function* readOnlyTxn(
     if (budget.isOver) yield;
     body.addResponse('requestRange', start.revision, yield* read);
   }
-  return yield* body.finish();
+  return body.finish();
 }
 
 /**
@@ -268,8 +269,8 @@ export function* deleteRange(
   mvcc: Mvcc,
   request: DeleteRangeRequest,
   budget: StepBudget,
-  limit = new ReplyLimit(MAX_TXN_REPLY_BYTES, mvcc.maxReplyBytes),
-): Steps<Buffer> {
+  limit = new ReplyLimit(MAX_TXN_REPLY_BYTES, mvcc.maxReplyBytes, true),
+): Steps<Gathered> {
   mvcc.counts.deletes++;
   const body = new DeleteRangeBody();
   let deleted = 0;
@@ -298,5 +299,5 @@ export function* deleteRange(
       budget,
     );
   }
-  return limit.isDiscarded ? DISCARDED_BODY : yield* body.finish(deleted);
+  return limit.isDiscarded ? DISCARDED_BODY : body.finish(deleted);
 }

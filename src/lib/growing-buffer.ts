@@ -1,4 +1,6 @@
 const FIRST_BYTES = 1024;
+/** The buffer is at most this many times as large as the bytes that have arrived. */
+const GROWTH = 4;
 
 /**
  * A single buffer that collects bytes as they arrive in pieces. Keeping the pieces in a list could
@@ -19,13 +21,16 @@ export class GrowingBuffer {
   }
 
   /**
-   * @param maxLength an upper bound on the final length, which limits how much memory is allocated
+   * @param maxLength the expected final length, or an upper bound on it
    */
-  append(piece: Uint8Array, maxLength = Infinity): void {
+  append(piece: Uint8Array, maxLength: number): void {
     const needed = this.#length + piece.length;
     if (!this.#bytes || this.#bytes.length < needed) {
+      // Derive the sizes from the final one, so that the outgrown buffers add only a third to it.
+      let size = Math.max(maxLength, needed);
+      while (size > Math.max(FIRST_BYTES, GROWTH * needed)) size = Math.ceil(size / GROWTH);
       // A buffer from the pool of Node.js would keep more memory alive than `capacity` reports.
-      const larger = Buffer.allocUnsafeSlow(Math.min(maxLength, Math.max(FIRST_BYTES, 2 * needed)));
+      const larger = Buffer.allocUnsafeSlow(size);
       this.#bytes?.copy(larger, 0, 0, this.#length);
       this.#bytes = larger;
     }

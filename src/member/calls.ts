@@ -4,6 +4,7 @@ import type { Credentials } from '../kv/auth/permissions.js';
 import type { CommandKind } from '../kv/commands.js';
 import type { KeyString } from '../kv/key.js';
 import type { KvResult } from '../kv/results.js';
+import { type Gathered } from '../lib/parts.js';
 import type { CallBudget, RequestProgress } from '../rpc/handlers.js';
 
 /**
@@ -192,6 +193,6 @@ export interface LeaseTimeToLive {
   readonly ttlSeconds: number;
   readonly grantedTtlSeconds: number;
   /** The encoded field `keys` of a LeaseTimeToLiveResponse. Empty unless requested. */
-  readonly keys: Uint8Array;
+  readonly keys: Gathered;
   readonly revision: number;
 }

@@ -1,5 +1,6 @@
 import { crc32 } from 'node:zlib';
 import { BufferPool } from '../lib/buffer-pool.js';
+import { type Gathered, Parts } from '../lib/parts.js';
 import { CorruptRecordError } from './errors.js';
 import type { Configuration, LogEntry, LogIndex, MemberId, Term } from './messages.js';
 
@@ -126,7 +127,7 @@ function encodeConfiguration({ voters, learners, outgoingVoters }: Configuration
 }
 
 /** Returns views of the records, in order. Records that are adjacent in memory share one view. */
-export function recordViews(entries: readonly LogEntry[]): Buffer[] {
+function recordViews(entries: readonly LogEntry[]): Buffer[] {
   const views: Buffer[] = [];
   for (let next = 0; next < entries.length;) {
     const { memory, offset } = entries[next]!;
@@ -141,9 +142,10 @@ export function recordViews(entries: readonly LogEntry[]): Buffer[] {
 }
 
 /** Concatenates the records of consecutive entries. The result may share memory with them. */
-export function encodeRecords(entries: readonly LogEntry[]): Buffer {
+export function gatherRecords(entries: readonly LogEntry[]): Gathered {
   const views = recordViews(entries);
-  return views.length === 1 ? views[0]! : Buffer.concat(views);
+  if (views.length === 1) return views[0]!;
+  return views.reduce((parts, view) => parts.add(view), new Parts()).finish();
 }
 
 /**

@@ -1,12 +1,15 @@
 import type { PeerCertificate } from 'node:tls';
 import type { Admission } from '../admission/admission.js';
 import { MEMBER, type Owner } from '../admission/callers.js';
+import { type Gathered } from '../lib/parts.js';
 import { EtcdError, Status } from './status.js';
 
 /** The status that a client receives for a failed call. Its code and message match etcd's. */
 export interface CallStatus {
   readonly code: Status;
   readonly message: string;
+  /** An explanation that `message` must not contain, because clients compare its whole text. */
+  readonly detail?: string;
 }
 
 export const DEADLINE_PASSED: CallStatus = {
@@ -79,6 +82,11 @@ export interface CallBudget {
    */
   whenRoom(run: () => void): void;
   /**
+   * Calls `run` as soon as the member has room for another large response, or the RPC is cancelled.
+   * It does not wait for this client's own unread responses, so the caller may keep others waiting.
+   */
+  whenReserve(run: () => void): void;
+  /**
    * Wraps `callback` so that a cancelled RPC does not keep it in memory. The returned function
    * passes its argument to `callback`. If the RPC is cancelled first, `callback` is called at once
    * with undefined and then released. Only one wrapped callback can be pending at a time.
@@ -103,6 +111,7 @@ export const MEMBER_BUDGET: CallBudget = {
   charge() {},
   hasRoom: () => true,
   whenRoom: (run) => run(),
+  whenReserve: (run) => run(),
   untilCancelled: (callback) => callback,
   onQueued() {},
 };
@@ -188,7 +197,7 @@ export interface UnaryContext extends CallContext {
  * Ends the call with an encoded response or a failure status. The handler must call this function
  * exactly once, but may skip it if the call has been cancelled.
  */
-export type UnaryReply = (failure: CallStatus | null, response?: Uint8Array) => void;
+export type UnaryReply = (failure: CallStatus | null, response?: Gathered) => void;
 
 /**
  * Handles an encoded request. A handler takes a callback instead of returning a promise, because
@@ -203,7 +212,7 @@ export interface ServerStream {
    * Always sends or queues the message. Returns false if the client is slow, in which case the
    * handler should wait for `onDrain` if it can.
    */
-  send(message: Uint8Array): boolean;
+  send(message: Gathered): boolean;
   /**
    * Whether there is room for a message of this size now. If not, the `onDrain` listener is called
    * when there is room again.

@@ -70,6 +70,9 @@ export const EtcdError = {
   notCapable: 'etcdserver: not capable',
 } as const;
 
+/** The trailer that carries `CallStatus.detail`. */
+export const DETAIL_TRAILER = 'raftkv-detail';
+
 /**
  * The texts of raftkv by which one process tells another how to react. gRPC has too few status
  * codes for this. The receiver may run an earlier release, so these texts must never change.

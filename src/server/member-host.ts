@@ -212,7 +212,7 @@ function memberOptions(config: ServerConfig, identity: NewIdentity): Required<Me
     tuning: {
       cacheBytes: scaled(CACHE_BYTES),
       maxUnflushedBytes: scaled(MAX_UNFLUSHED_BYTES),
-      maxReplyBytes: replyBytes,
+      maxReplyBytes: config.maxResponseBytes || replyBytes,
     },
     raft: {
       maxAppendBytes: defaultRaftOptions.maxAppendBytes,

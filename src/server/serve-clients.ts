@@ -117,7 +117,7 @@ async function openServices(startup: Startup, member: Member, audit: AuditLog | 
   return clientServices(member, logger, {
     maxTxnOps: config.maxTxnOps,
     maxRequestBytes: config.maxRequestBytes,
-    maxReplyBytes: heapLimits().replyBytes,
+    maxReplyBytes: config.maxResponseBytes || heapLimits().replyBytes,
     watchProgressIntervalMs: config.watchProgressNotifyIntervalMs,
     passwordCost: config.passwordCost,
     slowRequestMs: config.warningUnaryRequestDurationMs,

@@ -1,5 +1,6 @@
 import { crc32 } from 'node:zlib';
 import { formatPaddedId } from '../lib/ids.js';
+import { type Gathered, Parts } from '../lib/parts.js';
 import type { Disk } from './disk.js';
 import { DamageError } from './errors.js';
 
@@ -16,11 +17,19 @@ const CHECKSUM_BYTES = 4;
  * @param keyChecksum the CRC-32 of the value's key. It is included in the checksum, so that
  *   `unseal` detects a value that is stored under the wrong key.
  */
-export function seal(value: Buffer, keyChecksum = 0): Buffer {
+export function seal(value: Uint8Array, keyChecksum = 0): Buffer {
   const sealed = Buffer.allocUnsafe(value.length + CHECKSUM_BYTES);
   sealed.set(value);
   sealed.writeUInt32BE(crc32(value, keyChecksum), value.length);
   return sealed;
+}
+
+/** Like `seal`, but does not copy the parts of a large value. */
+export function sealParts(value: Gathered, keyChecksum: number): Gathered {
+  if (!(value instanceof Parts)) return seal(value, keyChecksum);
+  const checksum = Buffer.allocUnsafe(CHECKSUM_BYTES);
+  checksum.writeUInt32BE(value.list.reduce((sum, part) => crc32(part, sum), keyChecksum));
+  return new Parts().add(value).add(checksum);
 }
 
 /**

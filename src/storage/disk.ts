@@ -1,3 +1,4 @@
+import { type Gathered } from '../lib/parts.js';
 /**
  * The names of the database that holds the term, the vote and the log. A log compaction replaces
  * the database with a new one, so two names are used alternately.
@@ -41,7 +42,7 @@ export function damageFile(database: string): string {
 /** One change of a batch. A null value deletes the key. */
 export interface BatchOperation {
   readonly key: Buffer;
-  readonly value: Buffer | null;
+  readonly value: Gathered | null;
 }
 
 /** Keys from `gte` up to but not including `lt`, in byte order. */

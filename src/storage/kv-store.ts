@@ -1,6 +1,7 @@
 import { crc32 } from 'node:zlib';
 import type { KvStore, KvWrite, Revision, Table } from '../kv/ports.js';
-import { seal, unseal } from './checksums.js';
+import { type Gathered, joined } from '../lib/parts.js';
+import { seal, sealParts, unseal } from './checksums.js';
 import {
   type BatchOperation,
   type Database,
@@ -64,8 +65,9 @@ export function tableKey(table: Table, key: Buffer): Buffer {
  * values never change, the number depends only on the key, so that removing a record does not
  * require reading its value.
  */
-function computeSummand(table: Table, keyChecksum: number, value: Buffer | null): number {
-  const checksum = isAppendOnly(table) || value === null ? keyChecksum : crc32(value, keyChecksum);
+function computeSummand(table: Table, keyChecksum: number, value: Gathered | null): number {
+  const checksum =
+    isAppendOnly(table) || value === null ? keyChecksum : crc32(joined(value), keyChecksum);
   // A CRC is linear, so if many similar records changed in the same way, the changes could cancel
   // each other out in the sum. The multiplications below prevent that.
   const mixed = Math.imul(checksum, 0x9e3779b1);
@@ -281,7 +283,7 @@ export class KvStoreOnDisk extends KvReader<Database> implements KvStore {
       const at = TABLES.indexOf(table) * SUM_BYTES;
       sums.writeUInt32BE((sums.readUInt32BE(at) + change) >>> 0, at);
       this.writtenBytes += prefixed.length + (value?.length ?? 0);
-      yield { key: prefixed, value: value && seal(value, keyChecksum) };
+      yield { key: prefixed, value: value && sealParts(value, keyChecksum) };
     }
     const stored = sums.readUInt32BE(UPLOAD_SUM_AT) === 0 ? sums.subarray(0, UPLOAD_SUM_AT) : sums;
     yield { key: SUMS_KEY, value: seal(stored, crc32(SUMS_KEY)) };

@@ -1,4 +1,4 @@
-import { decodeRecords, encodeRecords } from '../raft/entry-codec.js';
+import { decodeRecords, gatherRecords } from '../raft/entry-codec.js';
 import { CorruptRecordError } from '../raft/errors.js';
 import type { LogEntry, LogIndex } from '../raft/messages.js';
 import type { BatchOperation, Database } from './disk.js';
@@ -167,7 +167,7 @@ export class RaftChunks {
 
   #put(entries: readonly LogEntry[]): void {
     this.#add(entries);
-    this.#operations.push({ key: chunkKey(entries.at(-1)!.index), value: encodeRecords(entries) });
+    this.#operations.push({ key: chunkKey(entries.at(-1)!.index), value: gatherRecords(entries) });
   }
 
   #add(entries: readonly LogEntry[]): void {

@@ -1,9 +1,11 @@
 import { asError } from '../lib/errors.js';
-import { decodeRecords, detachedRecords, recordViews } from '../raft/entry-codec.js';
+import { type Gathered, joined, Parts } from '../lib/parts.js';
+import { decodeRecords, detachedRecords, gatherRecords } from '../raft/entry-codec.js';
 import type * as raft from '../raft/messages.js';
 import { configurationFrom, isWellFormed, MAX_TERM_HISTORY } from '../raft/messages.js';
 import {
   AppendEntriesArgs,
+  ForwardProposalsArgs,
   type InstallSnapshotArgs,
   PeerMessage,
   type PeerRequest,
@@ -13,8 +15,8 @@ import { MalformedMessageError, WireReader, WireWriter } from '../rpc/wire.js';
 
 /*
  * Converts between the messages of proto/raft.proto and the types that the consensus code uses. The
- * codecs are generated, with one exception. An AppendEntries message can be several megabytes long,
- * so hand-written code copies the already encoded log entries straight into it. The arguments of a
+ * codecs are generated, with two exceptions. AppendEntries and ForwardProposals can be several
+ * megabytes long, so hand-written code adds their content without copying it. The arguments of a
  * request are validated when the request arrives.
  */
 
@@ -79,18 +81,32 @@ export function claimedSender(args: Args<RpcName>): raft.MemberId {
 
 /** Encodes a request as a PeerMessage. */
 export function encodeArgs<N extends RpcName>(name: N, args: Args<N>, number = 0): Buffer {
+  return joined(gatherArgs(name, args, number));
+}
+
+/** Like `encodeArgs`, but the result shares the memory of large entries and proposals. */
+export function gatherArgs<N extends RpcName>(name: N, args: Args<N>, number: number): Gathered {
+  const head = new WireWriter();
+  const tail = new Parts();
   if (name === 'appendEntries') {
-    // The entries are the last field. They are passed as a list of parts, and copied only once.
     const message = args as raft.AppendEntriesArgs;
-    const records = recordViews(message.entries);
-    const recordsBytes = records.reduce((sum, { length }) => sum + length, 0);
-    const head = new WireWriter();
+    tail.add(gatherRecords(message.entries));
     AppendEntriesArgs.write(head, message);
-    const parts = [head.delimited(7, recordsBytes).finish(), ...records];
-    return new WireWriter().fixed53(1, number).bytes(2, parts).finish();
+    head.delimited(7, tail.length);
+  } else if (name === 'forwardProposals') {
+    const { term, originId, proposals, ...laterFields } = args as raft.ForwardProposalsArgs;
+    ForwardProposalsArgs.write(head, { term, originId });
+    for (const proposal of proposals) {
+      tail.add(new WireWriter().delimited(3, proposal.length).finish()).add(proposal);
+    }
+    tail.add(ForwardProposalsArgs.encode(laterFields));
+  } else {
+    const request = { case: name, value: args } as PeerMessage['request'];
+    return PeerMessage.encode({ number, request });
   }
-  const request = { case: name, value: args } as PeerMessage['request'];
-  return PeerMessage.encode({ number, request });
+  const field = name === 'appendEntries' ? 2 : 3;
+  const prefix = new WireWriter().fixed53(1, number).delimited(field, head.position + tail.length);
+  return new Parts().add(prefix.finish()).add(head.finish()).add(tail).finish();
 }
 
 export function toResponse<N extends RpcName>(name: N, reply: Reply<N>): PeerMessage['response'] {

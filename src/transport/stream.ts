@@ -1,3 +1,4 @@
+import { type Gathered } from '../lib/parts.js';
 import { SeededMap } from '../lib/seeded-map.js';
 import { checkTerm } from '../raft/messages.js';
 import { type Introduction, PeerMessage } from '../rpc/generated/raftkv.raft.js';
@@ -7,7 +8,7 @@ import { MalformedMessageError } from '../rpc/wire.js';
 import {
   type Args,
   decodeMessage,
-  encodeArgs,
+  gatherArgs,
   receivedReply,
   type Reply,
   type RpcName,
@@ -36,7 +37,7 @@ const INTRODUCTION_MS = 10_000;
 export interface MessageStream {
   /** The messages that wait until the other end reads. `end` must discard them. */
   readonly outgoing: { readonly bytes: number };
-  send(message: Uint8Array): unknown;
+  send(message: Gathered): unknown;
   end(status: CallStatus): void;
 }
 
@@ -113,7 +114,7 @@ export class PeerStream {
    */
   call<N extends RpcName>(name: N, args: Args<N>): Promise<Reply<N> | null> {
     const number = ++this.#lastNumber;
-    const bytes = encodeArgs(name, args, number);
+    const bytes = gatherArgs(name, args, number);
     if (this.isOver || !this.#sent.add(bytes.length)) {
       if (this.#peer) this.#peer.meter.sentFailures++;
       return Promise.resolve(null);
@@ -221,7 +222,7 @@ export class PeerStream {
     }
   }
 
-  #send(bytes: Buffer): void {
+  #send(bytes: Gathered): void {
     if (this.#peer) this.#peer.meter.sentBytes += bytes.length;
     this.stream.send(bytes);
     if (this.stream.outgoing.bytes > this.#sent.bytes + MAX_UNREAD_REPLY_BYTES) {

@@ -302,6 +302,7 @@ test('docs/reference/errors.md has the gRPC status and text that clients receive
       ? new KvError(code as KvErrorCode, '')
       : new MemberError(code as MemberErrorCode, '');
     const expected = { code: Status[status as keyof typeof Status], message: text };
-    assert.deepEqual(toStatus(error, logger), expected, code);
+    const sent = toStatus(error, logger);
+    assert.deepEqual({ code: sent.code, message: sent.message }, expected, code);
   }
 });

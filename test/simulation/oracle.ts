@@ -4,6 +4,7 @@ import { KvError } from '../../src/kv/errors.js';
 import type { KvResult } from '../../src/kv/results.js';
 import { hasPut } from '../../src/kv/txn.js';
 import { RaftkvError } from '../../src/lib/errors.js';
+import { joined } from '../../src/lib/parts.js';
 import { promised } from '../../src/member/api.js';
 import type { Member } from '../../src/member/member.js';
 import type { LogEntry } from '../../src/raft/messages.js';
@@ -248,11 +249,11 @@ function assertAnswer(
     ? outcome.code === answer
     : typeof answer !== 'string' &&
       outcome.revision === answer.revision &&
-      isEncoded(type, answer.message, outcome.body);
+      isEncoded(type, answer.message, joined(outcome.body));
   if (isRight) return;
   const actual = isError
     ? outcome.code
-    : [outcome.revision, root.lookupType(type).decode(outcome.body)];
+    : [outcome.revision, root.lookupType(type).decode(joined(outcome.body))];
   const text = `was answered with ${JSON.stringify(actual)}, expected ${JSON.stringify(answer)}`;
   throw new InvariantViolation('linearizability', `${name} ${text}`);
 }

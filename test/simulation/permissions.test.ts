@@ -223,8 +223,9 @@ async function callOutdatedMember(
   const before = peerURLs();
 
   const all = requests(host.id);
-  if (isUnchanged)
-    {all['Cluster/MemberUpdate'] = { ID: host.id, peerURLs: [`http://${host.name}:2380`] };}
+  if (isUnchanged) {
+    all['Cluster/MemberUpdate'] = { ID: host.id, peerURLs: [`http://${host.name}:2380`] };
+  }
   const wanted = names ?? Object.keys(all).filter((name) => all[name]);
   for (const method of METHODS.values()) {
     const request = all[nameOf(method)];

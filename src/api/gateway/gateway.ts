@@ -2,6 +2,7 @@ import type { IncomingMessage, ServerResponse } from 'node:http';
 import { unpooled } from '../../lib/buffer-pool.js';
 import { GrowingBuffer } from '../../lib/growing-buffer.js';
 import type { Logger } from '../../lib/logger.js';
+import { type Gathered, Parts } from '../../lib/parts.js';
 import type { CallMeters } from '../../rpc/call-meters.js';
 import { METHODS } from '../../rpc/generated/methods.js';
 import type {
@@ -234,7 +235,7 @@ export class Gateway {
  *
  * @throws if a small reply cannot be converted to JSON. In that case the call stays open.
  */
-function sendReply(method: Method, call: GatewayCall, reply: Uint8Array): void {
+function sendReply(method: Method, call: GatewayCall, reply: Gathered): void {
   const { request, response, writer } = call;
   const json = toJson(method.response, reply);
   const text = reply.length <= PIECE_BYTES ? [...json].join('') : null;
@@ -252,7 +253,7 @@ function sendReply(method: Method, call: GatewayCall, reply: Uint8Array): void {
 
 function toServerStream(method: Method, call: GatewayCall): ServerStream {
   const { response, writer } = call;
-  function* toLine(message: Uint8Array): Generator<string, void> {
+  function* toLine(message: Gathered): Generator<string | undefined, void> {
     yield '{"result":';
     yield* toJson(method.response, message);
     yield '}\n';
@@ -262,7 +263,11 @@ function toServerStream(method: Method, call: GatewayCall): ServerStream {
       if (call.isOver) return true;
       call.meter.onSent(message.length);
       if (!response.headersSent) response.writeHead(200, HEADERS);
-      return writer.write(message.length, toLine(unpooled(message)), call.budget.hadRoom);
+      return writer.write(
+        message.length,
+        toLine(message instanceof Parts ? message : unpooled(message)),
+        call.budget.hadRoom,
+      );
     },
     hasRoom(bytes) {
       if (call.isOver || call.budget.hasRoom(bytes)) return true;

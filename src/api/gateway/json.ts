@@ -4,6 +4,8 @@
  */
 
 import { keyToBytes } from '../../kv/key.js';
+import { joinInSteps } from '../../kv/wire/responses.js';
+import { type Gathered, Parts } from '../../lib/parts.js';
 import { MAX_HASHED_LENGTH } from '../../lib/seeded-map.js';
 import type { Field, MessageType } from '../../rpc/message.js';
 import { Status } from '../../rpc/status.js';
@@ -204,10 +206,15 @@ export const PIECE_BYTES = 64 * 1024;
 /**
  * Converts an encoded message to JSON. The text of a large message is yielded in pieces, so that
  * the conversion does not block the event loop and the whole text is never in memory at once.
+ * While it joins the parts of a message, it yields undefined at the end of each step.
  *
  * @throws MalformedMessageError
  */
-export function* toJson(type: MessageType<unknown>, bytes: Uint8Array): Generator<string, void> {
+export function* toJson(
+  type: MessageType<unknown>,
+  bytes: Gathered,
+): Generator<string | undefined, void> {
+  if (bytes instanceof Parts) bytes = yield* joinInSteps(bytes.list);
   if (bytes.length <= PIECE_BYTES) {
     yield JSON.stringify(convertMessage(type, type.decode(bytes)));
     return;

@@ -10,7 +10,7 @@ const MESSAGE_BYTES = 512;
 interface QueuedMessage {
   /** The amount of memory that is charged to the connection for this message. */
   readonly bytes: number;
-  readonly text: Iterator<string, void>;
+  readonly text: Iterator<string | undefined, void>;
 }
 
 /**
@@ -45,11 +45,11 @@ export class ResponseWriter {
    * Queues a message for sending.
    *
    * @param encodedBytes the size of the encoded message
-   * @param text the JSON text of the message, in pieces
+   * @param text the JSON text of the message, in pieces. Undefined ends the current turn
    * @param hadRoom see `ConnectionMemory.addUnread`
    * @returns false if the caller should wait for `onDrain`
    */
-  write(encodedBytes: number, text: Iterator<string, void>, hadRoom = false): boolean {
+  write(encodedBytes: number, text: Iterator<string | undefined, void>, hadRoom = false): boolean {
     const bytes = encodedBytes + MESSAGE_BYTES;
     this.#queue.push({ bytes, text });
     this.#unsentBytes += bytes;
@@ -93,6 +93,7 @@ export class ResponseWriter {
     ) {
       const next = first.text.next();
       if (next.done) completedBytes += (this.#queue.shift() as QueuedMessage).bytes;
+      else if (next.value === undefined) break;
       else piece += next.value;
     }
     const pieceBytes = piece.length;

@@ -1,6 +1,7 @@
 import { CALL_BYTES } from '../../admission/memory-budget.js';
 import { unpooled } from '../../lib/buffer-pool.js';
 import { asError } from '../../lib/errors.js';
+import { LimitedLog } from '../../lib/logger.js';
 import type { MemberApi } from '../../member/api.js';
 import { KVService, RangeRequest } from '../../rpc/generated/etcdserverpb.js';
 import { METHODS } from '../../rpc/generated/methods.js';
@@ -67,12 +68,14 @@ export class Interceptors {
   readonly #clientRequests = new Map<string, { unary: number; stream: number }>();
   readonly #leader: LeaderMonitor;
   readonly #slowRequests: SlowRequests;
+  readonly #log: LimitedLog;
   /** For each open stream, the function that ends it. */
   readonly #aborts = new Set<(status: CallStatus) => void>();
 
   constructor(private readonly parts: InterceptorParts) {
     this.#leader = new LeaderMonitor(parts.member, parts.clock);
     this.#slowRequests = new SlowRequests(parts);
+    this.#log = new LimitedLog(parts.logger);
     // End all streams after a backup has been restored, so that clients are disconnected just as
     // they are by a restore in etcd. Cancelling the watches would not be enough: clients such as
     // Patroni ignore a cancelled watch, and do not re-read their keys until they are disconnected.
@@ -121,6 +124,7 @@ export class Interceptors {
         reply(failure, response);
         endTrace?.(failure);
         audit?.record(method, call, failure, () => summarizeRequest(method, request), request);
+        if (failure?.detail) this.#logExceeded(method, call, failure.detail);
         const endedAt = clock.now();
         if (endedAt - begunAt <= expectedMs || failure === TOO_MANY_REQUESTS) return;
         const responseBytes = response?.length ?? 0;
@@ -164,6 +168,7 @@ export class Interceptors {
         stopMonitoring();
         this.#aborts.delete(abort);
         endTrace?.(status);
+        if (status?.detail) this.#logExceeded(method, call, status.detail);
         audit?.record(method, call, status, () => ({}));
       };
       const end = (status: CallStatus | null): void => {
@@ -207,6 +212,11 @@ export class Interceptors {
         onCancel,
       };
     };
+  }
+
+  #logExceeded({ path }: Method, { peerAddress }: CallContext, reason: string): void {
+    const fields = { method: path, peerAddress, reason };
+    this.#log.warn(path, fields, 'refused a request that exceeds a limit');
   }
 
   #count(call: CallContext, type: 'unary' | 'stream'): void {

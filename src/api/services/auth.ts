@@ -4,6 +4,7 @@ import { KvError, roleNotFound, userNotFound } from '../../kv/errors.js';
 import { FROM_KEY } from '../../kv/key.js';
 import type { KvResult } from '../../kv/results.js';
 import type { Logger } from '../../lib/logger.js';
+import { type Gathered } from '../../lib/parts.js';
 import { type MemberApi, promised } from '../../member/api.js';
 import { Permission_Type } from '../../rpc/generated/authpb.js';
 import {
@@ -47,12 +48,12 @@ export function authService(
     operation: AuthOperation,
     request: Uint8Array,
     call: CallContext,
-  ): Promise<Buffer> => {
+  ): Promise<Gathered> => {
     const command = encodeAuthCommand(operation, request);
-    const { revision, body } = await promised<KvResult>((done) =>
+    const result = await promised<KvResult>((done) =>
       member.propose(CommandKind.auth, command, call, done),
     );
-    return encoder.encode(revision, body);
+    return encoder.gather(result);
   };
 
   /** Creates the handler of a method whose request is written to the Raft log unmodified. */

@@ -1,7 +1,7 @@
-import { responseWith } from '../../kv/wire/responses.js';
 import { asError } from '../../lib/errors.js';
 import type { Logger } from '../../lib/logger.js';
-import type { MemberApi } from '../../member/api.js';
+import { type Gathered, LARGE_PART_BYTES, Parts } from '../../lib/parts.js';
+import type { KvResult, MemberApi } from '../../member/api.js';
 import {
   type CallContext,
   type CallStatus,
@@ -10,6 +10,7 @@ import {
   type UnaryContext,
   type UnaryHandler,
 } from '../../rpc/handlers.js';
+import { EMPTY } from '../../rpc/message.js';
 import type { Method } from '../../rpc/service.js';
 import { Status } from '../../rpc/status.js';
 import { bigVarintSize, varintSize, writeBigVarint, writeVarint } from '../../rpc/wire.js';
@@ -23,9 +24,9 @@ import { StatusError, toStatus } from '../errors.js';
 export function unary<Request>(
   method: Method<Request, unknown>,
   logger: Logger,
-  handle: (request: Request, context: UnaryContext, requestBytes: number) => Promise<Uint8Array>,
+  handle: (request: Request, context: UnaryContext, requestBytes: number) => Promise<Gathered>,
 ): [path: string, handler: UnaryHandler] {
-  const respond = async (bytes: Buffer, context: UnaryContext): Promise<Uint8Array> => {
+  const respond = async (bytes: Buffer, context: UnaryContext): Promise<Gathered> => {
     const request = method.request.decode(bytes);
     // If the deadline passed while the request was queued, the request must not be executed.
     if (context.remainingMs <= 0) throw new StatusError(DEADLINE_PASSED);
@@ -46,7 +47,7 @@ export function unary<Request>(
  * Sends one response. Resolves to true when there is room for the next one, and to false when the
  * client has gone away.
  */
-export type SendResponse = (response: Uint8Array) => Promise<boolean>;
+export type SendResponse = (response: Gathered) => Promise<boolean>;
 
 /**
  * Calls `read`, and resolves to its result if the stream has room for a response of that size.
@@ -161,7 +162,8 @@ export class ResponseEncoder {
     if (term > 0) headerBytes += 1 + varintSize(term);
     // Two ids, a revision and a term take at most 42 bytes, so the header's length fits in one
     // byte.
-    const response = responseWith(2 + headerBytes, body);
+    const response = Buffer.allocUnsafe(2 + headerBytes + body.length);
+    response.set(body, 2 + headerBytes);
     response[0] = HEADER_TAG;
     response[1] = headerBytes;
     response.set(this.#ids, 2);
@@ -175,5 +177,12 @@ export class ResponseEncoder {
       writeVarint(response, position + 1, term);
     }
     return response;
+  }
+
+  /** Like `encode`, but does not copy a large body. */
+  gather({ revision, body }: KvResult): Gathered {
+    const isSmall = body.length < LARGE_PART_BYTES && !(body instanceof Parts);
+    if (isSmall) return this.encode(revision, body);
+    return new Parts().add(this.encode(revision, EMPTY)).add(body);
   }
 }

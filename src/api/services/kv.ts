@@ -87,7 +87,7 @@ export function kvService(
       if (result?.body === DISCARDED_BODY) {
         reply(REPLY_DISCARDED);
       } else if (result) {
-        reply(null, encoder.encode(result.revision, result.body));
+        reply(null, encoder.gather(result));
       } else {
         reply(
           toStatus(error ?? new Error('the member gave neither a result nor an error'), logger),

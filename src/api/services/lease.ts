@@ -1,4 +1,5 @@
 import type { Logger } from '../../lib/logger.js';
+import { Parts } from '../../lib/parts.js';
 import type { MemberApi } from '../../member/api.js';
 import {
   LeaseGrantResponse,
@@ -30,10 +31,9 @@ export function leaseService(
         const { id, ttlSeconds, revision } = await member.leases.grant(TTL, ID, call);
         return encoder.encode(revision, LeaseGrantResponse.encode({ ID: id, TTL: ttlSeconds }));
       }),
-      unary(LeaseService.LeaseRevoke, logger, async ({ ID }, call) => {
-        const { revision, body } = await member.leases.revoke(ID, call);
-        return encoder.encode(revision, body);
-      }),
+      unary(LeaseService.LeaseRevoke, logger, async ({ ID }, call) =>
+        encoder.gather(await member.leases.revoke(ID, call)),
+      ),
       unary(LeaseService.LeaseTimeToLive, logger, async ({ ID, keys: withKeys }, call) => {
         const { revision, ttlSeconds, grantedTtlSeconds, keys } = await member.leases.timeToLive(
           ID,
@@ -45,12 +45,11 @@ export function leaseService(
           TTL: ttlSeconds,
           grantedTTL: grantedTtlSeconds,
         });
-        return encoder.encode(revision, Buffer.concat([times, keys]));
+        return encoder.gather({ revision, body: new Parts().add(times).add(keys) });
       }),
-      unary(LeaseService.LeaseLeases, logger, async (_request, call) => {
-        const { revision, body } = await member.leases.list(call);
-        return encoder.encode(revision, body);
-      }),
+      unary(LeaseService.LeaseLeases, logger, async (_request, call) =>
+        encoder.gather(await member.leases.list(call)),
+      ),
     ]),
     streams: new Map([
       [

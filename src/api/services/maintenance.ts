@@ -2,6 +2,7 @@ import { CallerTree } from '../../admission/callers.js';
 import { type Backup, readDatabaseSize } from '../../backup/format/writer.js';
 import { AlarmAction, encodeAlarms } from '../../kv/alarms.js';
 import type { Logger } from '../../lib/logger.js';
+import { joined } from '../../lib/parts.js';
 import {
   ETCD_CLUSTER_VERSION,
   ETCD_VERSION,
@@ -138,7 +139,8 @@ async function alarm(
   if (action === AlarmAction.activate && maintenance.alarms().length >= MAX_ALARMS) {
     throw new StatusError(TOO_MANY_REQUESTS);
   }
-  return (await maintenance.setAlarm({ action, memberId, type }, call)).body;
+  const { body } = await maintenance.setAlarm({ action, memberId, type }, call);
+  return joined(body);
 }
 
 const { VALIDATE, ENABLE, CANCEL } = DowngradeRequest_DowngradeAction;

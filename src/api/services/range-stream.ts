@@ -2,6 +2,7 @@ import { checkRange } from '../../kv/checks.js';
 import { hasFilters } from '../../kv/range.js';
 import { encodeRangeBody } from '../../kv/wire/responses.js';
 import type { Logger } from '../../lib/logger.js';
+import { type Gathered, joined, Parts } from '../../lib/parts.js';
 import { type KvResult, type MemberApi, promised } from '../../member/api.js';
 import {
   KVService,
@@ -39,7 +40,7 @@ export function rangeStreamHandler(
           () => range(member, request, call),
           ({ body }) => body.length,
         );
-        if (whole) await send(encodeResponse(encoder.encode(whole.revision, whole.body)));
+        if (whole) await send(encodeResponse(encoder.gather(whole)));
         return;
       }
       let revision = 0;
@@ -65,10 +66,12 @@ export function rangeStreamHandler(
             continue;
           }
           const { body } = await range(member, { ...next, countOnly: true }, call);
-          left = RangeResponse.decode(body).count;
+          left = RangeResponse.decode(joined(body)).count;
         }
         const end = encodeRangeBody([], left > 0, count + left);
-        await send(encodeResponse(encoder.encode(revision, Buffer.concat([part.kvs, end]))));
+        await send(
+          encodeResponse(encoder.gather({ revision, body: new Parts().add(part.kvs).add(end) })),
+        );
         return;
       }
     },
@@ -101,6 +104,7 @@ function range(member: MemberApi, request: RangeRequest, call: CallContext): Pro
 }
 
 /** Encodes a RangeStreamResponse, whose only field is a RangeResponse. */
-function encodeResponse(rangeResponse: Uint8Array): Buffer {
-  return new WireWriter().content(1, rangeResponse).finish();
+function encodeResponse(rangeResponse: Gathered): Gathered {
+  const prefix = new WireWriter().delimited(1, rangeResponse.length).finish();
+  return new Parts().add(prefix).add(rangeResponse).finish();
 }

@@ -18,6 +18,7 @@ import { type KeyString, keyToBytes, toKeyString } from '../../kv/key.js';
 import type { Clock } from '../../lib/clock.js';
 import { asError } from '../../lib/errors.js';
 import type { Logger } from '../../lib/logger.js';
+import { type Gathered, joined } from '../../lib/parts.js';
 import type { KeyChange, LeaseId, MemberApi } from '../../member/api.js';
 import { KVService, LeaseService, type RequestOp } from '../../rpc/generated/etcdserverpb.js';
 import {
@@ -123,7 +124,7 @@ export class RecipeStore implements QueueStore {
         new LocalCall(clock, this.budget, this.#caller, remainingMs),
         (failure, reply) => {
           if (failure) reject(new ChannelError(failure.code, failure.message));
-          else resolve(reply as Uint8Array);
+          else resolve(joined(reply as Gathered));
         },
       );
     });

@@ -22,6 +22,7 @@ import { FIRST_REVISION, NEVER_COMPACTED, OLDER_CHANGE_BYTES } from '../../kv/mv
 import type { KvWrite, Revision } from '../../kv/ports.js';
 import { decodeChunk } from '../../kv/revision-chunks.js';
 import { decodeKeyValue } from '../../kv/wire/key-value.js';
+import { joined } from '../../lib/parts.js';
 import { SeededSet, StringMap, StringSet } from '../../lib/seeded-map.js';
 import { lowestVersion, VERSION } from '../../lib/version.js';
 import { Role as EtcdRole, User as EtcdUser } from '../../rpc/generated/authpb.js';
@@ -209,7 +210,7 @@ export class EtcdBackup {
     for (const writes of this.#records(true)) {
       for (const { table, value } of writes) {
         if (table !== 'revision' || value === null) continue;
-        for (const { kv } of decodeChunk(value)) {
+        for (const { kv } of decodeChunk(joined(value))) {
           const { key, version } = decodeKeyValue(kv);
           if (version === 0) keys.delete(key);
           else keys.add(key);

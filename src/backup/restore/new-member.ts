@@ -3,6 +3,7 @@ import { type StateRecord, stateWrite } from '../../kv/load.js';
 import { encodeMemberKey, encodeMemberRecord, type MemberRecord } from '../../kv/members.js';
 import type { KvStore, KvWrite } from '../../kv/ports.js';
 import { beginTimeline } from '../../kv/timeline.js';
+import { joined } from '../../lib/parts.js';
 import type { Disk } from '../../storage/disk.js';
 import { createMemberStore } from '../../storage/member-store.js';
 import { type EtcdBackup, FIRST_ENTRY, inBatches } from '../format/reader.js';
@@ -67,7 +68,7 @@ async function fill(
   for (const batch of inBatches(backup.writes(bumpRevision === 0))) {
     for (const { key, value } of batch) {
       checksum = crc32(key, checksum);
-      if (value?.length) checksum = crc32(value, checksum);
+      if (value?.length) checksum = crc32(joined(value), checksum);
       writtenBytes += key.length + (value?.length ?? 0);
     }
     await kv.write(batch);

@@ -24,6 +24,13 @@ export const limits = {
       `Maximum size of a client request, up to ${MOST_REQUEST_BYTES / MIB} MiB. ` +
       'Must be the same on all members.',
   },
+  maxResponseBytes: {
+    kind: size(0),
+    defaultText: '0',
+    help:
+      'Maximum size of a response with several keys. The member can need three times as much ' +
+      'memory. 0 selects a fifth of the memory of the container or machine beyond 128 MiB.',
+  },
   maxTxnOps: {
     kind: wholeNumber(1, 100_000),
     defaultText: '128',

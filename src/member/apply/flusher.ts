@@ -23,6 +23,8 @@ const FLUSH_BYTES = 512 * 1024;
  */
 const COMPACTION_FLUSH_BYTES = 4 * 1024 * 1024;
 const MEASURE_INTERVAL_MS = 5000;
+/** The cache of listed records is emptied after this many of those intervals. */
+const MEASUREMENTS_PER_CACHE = 2;
 /** The maximum number of keys that one step of a compaction reads. */
 const COMPACTION_STEP_KEYS = 1000;
 /**
@@ -61,12 +63,14 @@ export class Flusher {
     const { flushIntervalMs = FLUSH_INTERVAL_MS } = tuning;
     let flushedAt = clock.now();
     let measuredAt = -Infinity;
+    let measurements = 0;
     let hasHistoryLeft = false;
     while (!consensus.isStopped) {
       if (clock.now() - measuredAt >= MEASURE_INTERVAL_MS) {
         const isMeasured = await unlessOutOfDescriptors(this.disk.measure());
         if (!isMeasured) logger.warn({}, 'the process has run out of file descriptors');
         measuredAt = clock.now();
+        if (++measurements % MEASUREMENTS_PER_CACHE === 0) kv().forgetListed();
       }
       await clock.sleep(hasHistoryLeft ? COMPACTION_POLL_MS : FLUSH_POLL_MS);
       if (consensus.isStopped) return;

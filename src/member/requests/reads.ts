@@ -43,8 +43,8 @@ export class ReadBarrier {
   ) {}
 
   /**
-   * Like `pass`, but returns a promise. It rejects as soon as the call is cancelled, and also if the
-   * entries that were applied meanwhile have taken away the caller's permission.
+   * Like `pass`, but returns a promise. It rejects as soon as the call is cancelled, and also if
+   * the entries that were applied meanwhile have taken away the caller's permission.
    */
   async passed({
     budget,
@@ -344,7 +344,7 @@ export class Queries {
         // admission while it is open, because an open read delays compaction.
         const { admission, clock } = this.context;
         const ticket = admission.lanes.longLists.tryEnter(call, 1, clock.now());
-        if (ticket) return this.#stepThrough(read, ticket, call, done, open);
+        if (ticket) return this.#stepThrough(read, ticket, call, done);
       }
       read.close();
       if (result) budget.whenRoom(() => this.#begin(call, workClass, done, open));
@@ -366,7 +366,7 @@ export class Queries {
       }
       this.applier.read((kv) => {
         const read = opened(open, kv, done);
-        if (read) this.#stepThrough(read, ticket, call, done, open);
+        if (read) this.#stepThrough(read, ticket, call, done);
         else ticket.leave(false);
       });
     };
@@ -379,30 +379,28 @@ export class Queries {
     ticket: Ticket,
     call: RequestContext,
     done: Done<KvResult>,
-    open: OpenRead,
   ): void {
     const { budget = MEMBER_BUDGET } = call;
     const { scheduler } = this.context;
     const large = this.#large;
     const resume = (): void => scheduler.defer('reads', budget.owner, step);
-    let isNewlyLarge = false;
+    // The response of the previous large read may have taken the room that this read began with.
+    const resumeLarge = (): void => budget.whenReserve(resume);
     const step: Task = () => {
-      // The response of the previous large read may have taken the room that this read began with.
-      const mustRestart = isNewlyLarge && !budget.hasRoom(Infinity);
-      const isOver = budget.isCancelled || mustRestart;
-      if (isOver) read.close();
-      const result = isOver ? undefined : stepped(read, done, scheduler.wholeTurn());
+      if (budget.isCancelled) read.close();
+      const result = budget.isCancelled ? undefined : stepped(read, done, scheduler.wholeTurn());
+      const isFirst = large[0] === resumeLarge;
       if (result === null) {
-        isNewlyLarge = (read.readBytes ?? 0) > LARGE_READ_BYTES && large[0] !== resume;
-        return !isNewlyLarge || large.push(resume) === 1;
-      }
-      if (large[0] === resume) {
-        large.shift();
-        large.at(0)?.();
+        if (isFirst || (read.readBytes ?? 0) <= LARGE_READ_BYTES) return true;
+        if (large.push(resumeLarge) === 1) resumeLarge();
+        return false;
       }
       ticket.leave(true);
       if (result) done(null, result);
-      else if (mustRestart) this.#beginLong(call, done, open);
+      if (isFirst) {
+        large.shift();
+        large.at(0)?.();
+      }
       return false;
     };
     resume();

@@ -1,6 +1,7 @@
 import { link, readFile, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { PARTIAL, replaceFile, retryForDescriptor, syncFile } from '../../lib/files.js';
+import { joined } from '../../lib/parts.js';
 import type { BatchOperation, Database } from '../disk.js';
 import { namesIn } from '../files.js';
 import { lastSequenceOf, operationsOf, recoveryPoint } from './formats.js';
@@ -70,7 +71,7 @@ async function containsAll(database: Database, operations: Iterable<BatchOperati
   const limit = new TurnLimit();
   for (const { key, value } of operations) {
     const stored = database.get(key);
-    const isStored = value === null ? stored === undefined : stored?.equals(value);
+    const isStored = value === null ? stored === undefined : stored?.equals(joined(value));
     if (!isStored) return false;
     if (limit.isReached) await limit.nextTurn();
   }

@@ -6,6 +6,7 @@ import { Level } from 'level';
 import { asError, RaftkvError } from '../../lib/errors.js';
 import { retryForDescriptor, syncFile } from '../../lib/files.js';
 import { Histogram } from '../../lib/histogram.js';
+import { copyInto, type Gathered, joined, Parts } from '../../lib/parts.js';
 import { StorageError } from '../../raft/errors.js';
 import type { BatchOperation, Database, DatabaseView, ReopenOutcome, ScanRange } from '../disk.js';
 import { DamageError, DirectoryLockedError, UnreadableError } from '../errors.js';
@@ -280,7 +281,7 @@ export class LevelDatabase implements Database {
       turnBytes += bytes;
       batchBytes += bytes;
       if (value === null) batch.del(key);
-      else batch.put(key, value);
+      else batch.put(key, forBatch(value));
     }
     if (this.preallocation?.use(batchBytes)) await this.preallocation.extend();
     // `write` would discard the batch if LevelDB cannot open its next log. `_write` keeps it.
@@ -297,6 +298,19 @@ export class LevelDatabase implements Database {
     if (Date.now() - changeMs > CLOCK_TICK_MS) this.#syncedChangeMs = changeMs;
     await syncFile(this.level.location);
   }
+}
+
+const SCRATCH_BYTES = 2 * MIB;
+let scratch: Buffer | undefined;
+
+/**
+ * Returns `value` in one buffer, which is valid only until the next call. That is enough for
+ * `batch.put`, which copies the bytes before it returns.
+ */
+function forBatch(value: Gathered): Buffer {
+  if (!(value instanceof Parts) || value.length > SCRATCH_BYTES) return joined(value);
+  copyInto((scratch ??= Buffer.allocUnsafeSlow(SCRATCH_BYTES)), 0, value);
+  return scratch.subarray(0, value.length);
 }
 
 /** Makes LevelDB map tables into memory, so that later reads need no free file descriptor. */

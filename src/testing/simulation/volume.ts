@@ -1,4 +1,5 @@
 import { BTree } from '../../lib/btree.js';
+import { joined } from '../../lib/parts.js';
 import type { BatchOperation } from '../../storage/disk.js';
 import type { SeededRandom } from './random.js';
 
@@ -207,7 +208,7 @@ export function toBatch(operations: Iterable<BatchOperation>): Batch {
     // disk.
     operations: Array.from(operations, ({ key, value }) => [
       key.toString('latin1'),
-      value && Buffer.from(value),
+      value && Buffer.from(joined(value)),
     ]),
     written: false,
   };

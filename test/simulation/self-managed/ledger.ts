@@ -1,4 +1,5 @@
 import type { KvResult } from '../../../src/kv/results.js';
+import { joined } from '../../../src/lib/parts.js';
 import { promised } from '../../../src/member/api.js';
 import type { Member } from '../../../src/member/member.js';
 import { judge } from '../../../src/member/status/verdict.js';
@@ -104,7 +105,7 @@ export class Ledger {
       const { body, revision } = await promised<KvResult>((done) =>
         member.range(ALL_KEYS, {}, done),
       );
-      keys = keysIn(Buffer.from(body));
+      keys = keysIn(joined(body));
       this.#checkRead(replica, member, revision, keys);
     });
     return keys;

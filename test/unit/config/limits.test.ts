@@ -148,7 +148,7 @@ test('the limits of memory follow a small container, and otherwise the heap', ()
   assert.ok(Number.isInteger(small.keyBytes));
   assert.ok(small.clientBytes < free.clientBytes && small.bufferScale < free.bufferScale);
   // Responses are not in the heap.
-  assert.deepEqual(heapLimits(2048 * MIB, heapMib), { ...free, replyBytes: 240 * MIB });
+  assert.deepEqual(heapLimits(2048 * MIB, heapMib), { ...free, replyBytes: 384 * MIB });
   assert.deepEqual(heapLimits(64 * MIB, heapMib), small);
 });
 

@@ -9,6 +9,7 @@ import {
   waitForOwnership,
 } from '../../../src/coordination/recipes/lock-queue.js';
 import { CommandKind } from '../../../src/kv/commands.js';
+import { joined } from '../../../src/lib/parts.js';
 import { KVService, LeaseGrantRequest } from '../../../src/rpc/generated/etcdserverpb.js';
 import { startLeader, write } from '../member/support.js';
 
@@ -17,7 +18,7 @@ test('a new waiter watches the previous key without a read, and reads after each
   const { request, response } = KVService.Txn;
   const execute = async (txn: Txn) => {
     const { revision, body } = await write(member, CommandKind.txn, request.encode(txn));
-    return { ...response.decode(body), header: { revision } } as TxnResponse;
+    return { ...response.decode(joined(body)), header: { revision } } as TxnResponse;
   };
   const calls: string[] = [];
   const store: QueueStore = {

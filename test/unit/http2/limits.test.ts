@@ -65,12 +65,7 @@ const repeat = (count: number, part: (place: number) => Buffer): Buffer =>
 const beginning = (stream: number, bytes: number): Buffer =>
   Buffer.concat([
     openCall(stream, ECHO),
-    frame(
-      DATA,
-      0,
-      stream,
-      Buffer.concat([Buffer.from([0]), uint32(1_000_000), Buffer.alloc(bytes)]),
-    ),
+    frame(DATA, 0, stream, Buffer.concat([Buffer.from([0]), uint32(80_000), Buffer.alloc(bytes)])),
   ]);
 
 test('rejects the newest incomplete request of the largest connection, and its other calls continue', async (t) => {
@@ -131,7 +126,7 @@ test('a client with credentials may send large requests before the first one is 
     streams: new Map(),
   });
   const { dial } = await serveTest({ budget, table });
-  const start = Buffer.concat([Buffer.from([0]), uint32(1_000_000), Buffer.alloc(10_000)]);
+  const start = Buffer.concat([Buffer.from([0]), uint32(80_000), Buffer.alloc(10_000)]);
   for (const [token, evictions] of [
     ['root', 0],
     ['void', 1],
@@ -162,7 +157,7 @@ test('a request is charged until its reply, and is never rejected once the handl
 
 test('closes a connection whose incomplete header blocks and frames take too much memory', async (t) => {
   stopTime(t);
-  const budget = new MemoryBudget({ limitBytes: 50 * KIB });
+  const budget = new MemoryBudget({ limitBytes: 40 * KIB });
   const { dial } = await serveTest({ budget });
   const client = await dial();
   client.send(opening, frame(HEADERS, 0, 1, Buffer.alloc(16_000)));

@@ -106,3 +106,15 @@ test('frames that wait in the socket do not keep the blocks that they were writt
   );
   assert.deepEqual(kept, [17, 5_009]);
 });
+
+test('the pool reuses the blocks of many connections, and releases most of them later', (t) => {
+  t.mock.timers.enable({ apis: ['setTimeout'] });
+  const pool = new OutputPool();
+  const blocks = new Set(Array.from({ length: 200 }, () => pool.take()));
+  const reusedAfter = (ms: number): number => {
+    for (const block of blocks) pool.giveBack(block);
+    t.mock.timers.tick(ms);
+    return Array.from(blocks, () => pool.take()).filter((block) => blocks.has(block)).length;
+  };
+  assert.deepEqual([0, 5000, 0, 5000].map(reusedAfter), [200, 16, 200, 16]);
+});

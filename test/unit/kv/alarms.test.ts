@@ -3,6 +3,7 @@ import { test } from 'node:test';
 import { AlarmAction, AlarmType, encodeAlarmCommand } from '../../../src/kv/alarms.js';
 import { CommandKind as Kind } from '../../../src/kv/commands.js';
 import { KvStateMachine } from '../../../src/kv/state-machine.js';
+import { joined } from '../../../src/lib/parts.js';
 import {
   CompactionRequest,
   DeleteRangeRequest,
@@ -24,7 +25,7 @@ function setAlarm(
   memberId = 5n,
   isAutomatic = false,
 ): Buffer {
-  return Buffer.from(
+  return joined(
     driver.done(Kind.alarm, encodeAlarmCommand({ action, memberId, type }, isAutomatic)).body,
   );
 }

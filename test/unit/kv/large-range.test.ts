@@ -1,11 +1,14 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { ResponseEncoder } from '../../../src/api/services/handler.js';
 import { STEP_BYTES } from '../../../src/kv/steps.js';
-import { joinInSteps, responseWith } from '../../../src/kv/wire/responses.js';
+import { joinInSteps } from '../../../src/kv/wire/responses.js';
+import { joined, partsOf } from '../../../src/lib/parts.js';
 import {
   RangeRequest_SortOrder as SortOrder,
   RangeResponse,
 } from '../../../src/rpc/generated/etcdserverpb.js';
+import { startLeader } from '../member/support.js';
 import { Driver } from './support.js';
 
 test('a range of several MiB returns each key once, and obeys limit and order', async () => {
@@ -15,7 +18,7 @@ test('a range of several MiB returns each key once, and obeys limit and order', 
   for (const limit of [0, 3, 4, 19, 20]) {
     for (const sortOrder of [SortOrder.NONE, SortOrder.DESCEND]) {
       const { body } = driver.range({ key: 'a', rangeEnd: 'z', limit, sortOrder });
-      const { kvs, more, count } = RangeResponse.decode(body);
+      const { kvs, more, count } = RangeResponse.decode(joined(body));
       const expected = (sortOrder === SortOrder.NONE ? keys : keys.toReversed()).slice(
         0,
         limit || undefined,
@@ -31,18 +34,26 @@ test('a range of several MiB returns each key once, and obeys limit and order', 
   }
 });
 
-for (const size of [26, 44]) {
-  test(`copies a large body in steps, and not again for a header of ${size} bytes`, () => {
-    const parts = Array.from({ length: 6 }, (_, place) => Buffer.alloc(STEP_BYTES / 2, place));
-    const joining = joinInSteps(parts);
-    assert.deepEqual([joining.next().done, joining.next().done], [false, false]);
-    const body = joining.next().value!;
+test('builds a large response in steps, and does not copy it again for its header', async (t) => {
+  const { member } = await startLeader(t);
+  const driver = await Driver.start();
+  for (const key of 'abcdefghijklmnopqrst') driver.put(key, key.repeat(400_000));
+  const result = driver.range({ key: 'a', rangeEnd: 'z' });
+  const parts = partsOf(result.body);
+  assert.ok(parts.every(({ length }) => length <= STEP_BYTES));
 
-    const first = responseWith(size, body).fill('a', 0, size);
-    assert.ok(first.buffer === body.buffer);
-    // Another response with the same body must not overwrite this header.
-    const second = responseWith(4, body).fill('b', 0, 4);
-    assert.ok(first.equals(Buffer.concat([Buffer.alloc(size, 'a'), ...parts])));
-    assert.ok(second.equals(Buffer.concat([Buffer.alloc(4, 'b'), ...parts])));
-  });
-}
+  const encoder = new ResponseEncoder(member);
+  const first = encoder.gather(result);
+  // Another response with the same body must not overwrite the header of the first.
+  const second = encoder.gather({ ...result, revision: 2 ** 40 });
+  assert.ok(parts.every((part) => partsOf(first).includes(part)));
+  assert.ok(joined(first).equals(encoder.encode(result.revision, joined(result.body))));
+  assert.ok(joined(second).equals(encoder.encode(2 ** 40, joined(result.body))));
+});
+
+test('joins the parts of a large response in steps', () => {
+  const parts = Array.from({ length: 6 }, (_, place) => Buffer.alloc(STEP_BYTES / 2, place));
+  const joining = joinInSteps(parts);
+  assert.deepEqual([joining.next().done, joining.next().done], [false, false]);
+  assert.ok(joining.next().value!.equals(Buffer.concat(parts)));
+});

@@ -4,6 +4,7 @@ import { COMMAND_VERSION, CommandKind } from '../../../src/kv/commands.js';
 import type { StoredLease } from '../../../src/kv/lease-table.js';
 import { KvStateMachine } from '../../../src/kv/state-machine.js';
 import { decodeKeyValue } from '../../../src/kv/wire/key-value.js';
+import { joined } from '../../../src/lib/parts.js';
 import {
   LeaseGrantRequest,
   LeaseRevokeRequest,
@@ -43,7 +44,7 @@ const keysOf = (driver: Driver, id: bigint) =>
 
 function liveKeys(driver: Driver): number {
   const { body } = driver.range({ ...emptyRange, ...RANGE_ALL });
-  return body.length === 0 ? 0 : (body.at(-1) as number);
+  return body.length === 0 ? 0 : (joined(body).at(-1) as number);
 }
 
 const emptyRange = {

@@ -1,12 +1,13 @@
 import type { KvStore, KvWrite, Table } from '../../../src/kv/ports.js';
 import { decodeChunk } from '../../../src/kv/revision-chunks.js';
+import { type Gathered, joined } from '../../../src/lib/parts.js';
 
 const PAGE = 7;
 
 /** A KvStore in memory. Tests can delay writes. A write takes effect when it resolves. */
 export class MemoryKvStore implements KvStore {
   /** By table and key. */
-  #records = new Map<string, KvWrite>();
+  #records = new Map<string, KvWrite & { value: Buffer | null }>();
   #gate?: Promise<void>;
   #last = Promise.resolve();
   /** If set, writes reject with this error. */
@@ -54,8 +55,8 @@ export class MemoryKvStore implements KvStore {
   }
 
   /** Replaces a stored value at once. Tests simulate damage with it. */
-  set(table: Table, key: Buffer, value: Buffer | null): void {
-    const record = { table, key: Buffer.from(key), value: value && Buffer.from(value) };
+  set(table: Table, key: Buffer, value: Gathered | null): void {
+    const record = { table, key: Buffer.from(key), value: value && Buffer.from(joined(value)) };
     this.#records.set(`${table} ${key.toString('hex')}`, record);
   }
 

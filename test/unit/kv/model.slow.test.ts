@@ -6,6 +6,7 @@ import { KvError } from '../../../src/kv/errors.js';
 import type { SteppedRange } from '../../../src/kv/range.js';
 import type { KvResult } from '../../../src/kv/results.js';
 import { storedBytes } from '../../../src/kv/revision-store.js';
+import { joined } from '../../../src/lib/parts.js';
 import * as pb from '../../../src/rpc/generated/etcdserverpb.js';
 import { LeaseExpire } from '../../../src/rpc/generated/raftkv.commands.js';
 import { root } from '../../support/wire/etcd-messages.js';
@@ -25,8 +26,8 @@ function expectAnswer(method: string, outcome: KvResult | KvError, answer: Model
   assert.equal(outcome.revision, answer.revision);
   const type = root.lookupType(`${method}Response`);
   const expected = Buffer.from(type.encode(type.fromObject(answer.message)).finish());
-  if (expected.equals(outcome.body)) return;
-  assert.deepEqual(type.decode(outcome.body).toJSON(), type.decode(expected).toJSON());
+  if (expected.equals(joined(outcome.body))) return;
+  assert.deepEqual(type.decode(joined(outcome.body)).toJSON(), type.decode(expected).toJSON());
   assert.fail('the same content has other bytes');
 }
 

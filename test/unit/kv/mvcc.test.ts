@@ -7,6 +7,7 @@ import { FIRST_REVISION, Mvcc, NEVER_COMPACTED } from '../../../src/kv/mvcc.js';
 import { decodeChunk, RevisionChunks } from '../../../src/kv/revision-chunks.js';
 import { RevisionStore } from '../../../src/kv/revision-store.js';
 import { StepBudget } from '../../../src/kv/steps.js';
+import { joined } from '../../../src/lib/parts.js';
 import { heapBytes } from '../api/heap.js';
 import { MemoryKvStore } from './memory-kv-store.js';
 
@@ -109,7 +110,7 @@ test('a rollback restores the previous state completely', () => {
   mvcc.commit();
   assert.deepEqual(
     Array.from(records.takeBatch().writes, ({ value }) =>
-      decodeChunk(value!).map(({ main, sub }) => `${main}.${sub}`),
+      decodeChunk(joined(value!)).map(({ main, sub }) => `${main}.${sub}`),
     ),
     [['2.0', '3.0']],
   );

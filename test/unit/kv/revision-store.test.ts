@@ -5,7 +5,12 @@ import { CommandKind } from '../../../src/kv/commands.js';
 import type { KvWrite } from '../../../src/kv/ports.js';
 import { RevisionCache } from '../../../src/kv/revision-cache.js';
 import { chunkWrites, decodeChunk, RevisionChunks } from '../../../src/kv/revision-chunks.js';
-import { CompactionRequest, TxnRequest } from '../../../src/rpc/generated/etcdserverpb.js';
+import { joined } from '../../../src/lib/parts.js';
+import {
+  CompactionRequest,
+  RangeResponse,
+  TxnRequest,
+} from '../../../src/rpc/generated/etcdserverpb.js';
 import { MemoryKvStore } from './memory-kv-store.js';
 import { del, Driver, put } from './support.js';
 
@@ -18,7 +23,7 @@ function historyOf(driver: Driver): Buffer {
     revision <= machine.revision;
     revision++
   ) {
-    found.push(driver.range({ key: '\0', rangeEnd: '\0', revision }).body);
+    found.push(joined(driver.range({ key: '\0', rangeEnd: '\0', revision }).body));
     for (const { key, kv } of machine.changes.at(revision)) {
       found.push(kv, machine.changes.before(key, revision) ?? Buffer.of());
     }
@@ -117,7 +122,7 @@ test('finds a change in a chunk that has taken the position of a deleted one', a
 test('stores revisions above 32 bits', () => {
   const changes = [2 ** 31, 2 ** 32 + 1, Number.MAX_SAFE_INTEGER].map((main) => changeOf(main));
   assert.deepEqual(
-    [...chunkWrites(changes)].flatMap(({ value }) => decodeChunk(value!)),
+    [...chunkWrites(changes)].flatMap(({ value }) => decodeChunk(joined(value!))),
     changes,
   );
 });
@@ -147,4 +152,33 @@ test('a list reads each chunk once and caches one of its revisions, until the ca
     return driver.store.gets - before;
   });
   assert.deepEqual(reads, [...Array<number>(16).fill(2), 0]);
+});
+
+/** A store with 20 large values below `a` and 400 below `b`. The cache can hold about 100. */
+async function withLargeValues() {
+  const driver = await Driver.start({ cacheBytes: 1024 * 1024 });
+  for (let i = 0; i < 420; i++) driver.put(`${i < 20 ? 'a' : 'b'}${i}`, `${i}`.padEnd(5000));
+  await driver.machine.flush();
+  /** Lists a prefix, and returns how many values were read from the store. */
+  const loadsOf = (key: string): number => {
+    const before = driver.store.gets;
+    const { kvs } = RangeResponse.decode(joined(driver.range({ key, rangeEnd: `${key}~` }).body));
+    for (const kv of kvs) assert.equal(`${key}${kv.value.toString().trim()}`, kv.key.toString());
+    return driver.store.gets - before;
+  };
+  return { machine: driver.machine, loadsOf };
+}
+
+test('caches large values from their second list on, until the member empties the cache', async () => {
+  const { machine, loadsOf } = await withLargeValues();
+  assert.deepEqual([...'aaa'].map(loadsOf), [20, 20, 0]);
+  machine.forgetListed();
+  assert.deepEqual([...'aaa'].map(loadsOf), [20, 20, 0]);
+});
+
+test('a list that is larger than the cache evicts nothing', async () => {
+  const { loadsOf } = await withLargeValues();
+  const loads = [...'aabbbba'].map(loadsOf);
+  assert.ok(loads[5]! > 300 && loads[5]! < 400, String(loads));
+  assert.equal(loads[6], 0);
 });

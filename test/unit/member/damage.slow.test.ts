@@ -3,6 +3,7 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { test, type TestContext } from 'node:test';
 import { CommandKind } from '../../../src/kv/commands.js';
+import { joined } from '../../../src/lib/parts.js';
 import { type KvResult, promised } from '../../../src/member/api.js';
 import { Member } from '../../../src/member/member.js';
 import {
@@ -103,7 +104,7 @@ for (const [name, read] of Object.entries(readers)) {
     // Only a damaged record needs a snapshot.
     const again = (await home.start()).member;
     assert.equal(Member.inspect(again).applier.isDamaged, read === readBackup);
-    if (read !== readBackup) assert.ok(Buffer.from((await get(again)).body).includes(FIRST_VALUE));
+    if (read !== readBackup) assert.ok(joined((await get(again)).body).includes(FIRST_VALUE));
   });
 }
 
@@ -128,7 +129,7 @@ test('a single member rewrites a key space whose records are intact', async (t) 
   await stopsAtDamage();
   for (let start = 0; start < 2; start++) {
     const again = (await home.start()).member;
-    assert.ok(Buffer.from((await get(again)).body).includes(FIRST_VALUE));
+    assert.ok(joined((await get(again)).body).includes(FIRST_VALUE));
     await again.stop();
     assert.deepEqual([existsSync(database), existsSync(join(home.path, 'kv-1'))], [false, true]);
   }

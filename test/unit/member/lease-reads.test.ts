@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { CommandKind } from '../../../src/kv/commands.js';
+import { joined } from '../../../src/lib/parts.js';
 import type { Done } from '../../../src/member/api.js';
 import { Member } from '../../../src/member/member.js';
 import { STEP_KEYS } from '../../../src/member/requests/reads.js';
@@ -16,7 +17,8 @@ test('lists the keys of a large lease for few callers at a time, and never a par
   const success = Array.from({ length: KEYS }, (_, i) => put(`k${i}`, { lease: id }));
   await write(member, CommandKind.txn, TxnRequest.encode({ success }));
   const countKeys = async () =>
-    LeaseTimeToLiveResponse.decode((await member.leases.timeToLive(id, true)).keys).keys.length;
+    LeaseTimeToLiveResponse.decode(joined((await member.leases.timeToLive(id, true)).keys)).keys
+      .length;
 
   let answered = 0;
   const counts = Array.from({ length: 20 }, () => countKeys().finally(() => answered++));

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { suite, test } from 'node:test';
 import { CommandKind } from '../../../src/kv/commands.js';
+import { joined } from '../../../src/lib/parts.js';
 import { type LeaseGranted, promised } from '../../../src/member/api.js';
 import { Member } from '../../../src/member/member.js';
 import {
@@ -73,7 +74,7 @@ class World {
 
   async timeToLive(machine: Host, id: bigint, withKeys = false) {
     const lease = await this.do(this.member(machine).leases.timeToLive(id, withKeys));
-    return { ...lease, keys: LeaseTimeToLiveResponse.decode(lease.keys).keys };
+    return { ...lease, keys: LeaseTimeToLiveResponse.decode(joined(lease.keys)).keys };
   }
 
   async remaining(id: bigint): Promise<number> {
@@ -378,7 +379,7 @@ suite('leases of a cluster', () => {
     // The other members have ended the lease. The former leader is cut off, so it does not know
     // that, and does nothing by itself.
     assert.deepEqual(
-      LeaseLeasesResponse.decode((await world.member(former).leases.list()).body).leases,
+      LeaseLeasesResponse.decode(joined((await world.member(former).leases.list()).body)).leases,
       [{ ID: id }],
     );
     world.sim.heal();

@@ -1,19 +1,23 @@
 import assert from 'node:assert/strict';
-import { test } from 'node:test';
+import { test, type TestContext } from 'node:test';
+import { setImmediate } from 'node:timers/promises';
 import { LANES } from '../../../src/admission/admission.js';
+import { CallMemory } from '../../../src/admission/call-memory.js';
 import { Owner } from '../../../src/admission/callers.js';
-import { SLICE_MS, TURN_MS } from '../../../src/admission/turn-scheduler.js';
+import { type ConnectionMemory, MemoryBudget } from '../../../src/admission/memory-budget.js';
+import { SLICE_MS, TURN_MS, TurnScheduler } from '../../../src/admission/turn-scheduler.js';
 import { CommandKind } from '../../../src/kv/commands.js';
 import { Mvcc } from '../../../src/kv/mvcc.js';
 import type { KvResult } from '../../../src/kv/results.js';
 import { RevisionStore } from '../../../src/kv/revision-store.js';
+import { joined } from '../../../src/lib/parts.js';
 import { promised } from '../../../src/member/api.js';
 import { OVERLOADED } from '../../../src/member/errors.js';
 import type { Member } from '../../../src/member/member.js';
 import { STEP_KEYS } from '../../../src/member/requests/reads.js';
 import { RangeResponse, TxnRequest } from '../../../src/rpc/generated/etcdserverpb.js';
 import { type CallBudget } from '../../../src/rpc/handlers.js';
-import { settle } from '../../support/manual-clock.js';
+import { ManualClock, settle } from '../../support/manual-clock.js';
 import { until } from '../../support/until.js';
 import { put as putOperation, rangeOf } from '../kv/support.js';
 import { put, startLeader, write } from './support.js';
@@ -51,6 +55,10 @@ class Caller implements CallBudget {
 
   whenRoom(run: () => void): void {
     this.waiting.push(run);
+  }
+
+  whenReserve(run: () => void): void {
+    run();
   }
 
   wake(): void {
@@ -209,7 +217,7 @@ test('a long read ends its step when its values have taken the time of a turn', 
   await member.maintenance.hashKV(0);
   assert.equal(Math.max(...turnsMs.splice(0)), TURN_MS);
   const { body } = await promised<KvResult>((done) => member.range(ALL, {}, done));
-  assert.equal(RangeResponse.decode(body).kvs.length, keys);
+  assert.equal(RangeResponse.decode(joined(body)).kvs.length, keys);
   // The first step of a range has no time limit.
   assert.equal(Math.max(...turnsMs.slice(1)), TURN_MS);
 });
@@ -254,4 +262,77 @@ test('only one read at a time builds a large result', async (t) => {
   }
   await until('the others are answered', () => valuesAtAnswer.length === MAX_LONG_READS - 1);
   assert.ok(valuesAtAnswer[0]! <= 2 * keys, `${valuesAtAnswer[0]} values were in memory`);
+});
+
+/**
+ * A member with 10 MB below `k0` and 20 MB below `k`. One unread list fills the reserve of its
+ * memory budget. The clock of the budget advances only when the test says so.
+ */
+async function withSmallBudget(t: TestContext) {
+  const { member } = await startLeader(t);
+  for (let i = 0; i < 20; i++) await put(member, `k${i % 2}/${i}`, Buffer.alloc(1_000_000));
+  const clock = new ManualClock();
+  const budget = new MemoryBudget({ limitBytes: 32_000_000, scheduler: new TurnScheduler(clock) });
+  /** Lists on a new connection. The response stays unread until the test closes `memory`. */
+  const list = (rangeEnd: string, onResponse: (memory: ConnectionMemory) => void) => {
+    const memory = budget.open({ peerAddress: '10.0.0.7:1', rejectRequests() {}, evict() {} });
+    const hasRoom = (bytes: number) => memory.hasRoom(bytes);
+    const call = new CallMemory({ memory, hasRoom, onAuthenticated() {} });
+    member.range({ ...ALL, rangeEnd }, { budget: call }, (error, result) => {
+      assert.ifError(error);
+      memory.addUnread(result!.body.length, call.hadRoom);
+      onResponse(memory);
+    });
+    return call;
+  };
+  return { budget, clock, list };
+}
+
+/** Waits for more turns of the event loop than these lists have steps. */
+async function untilReadsWait(): Promise<void> {
+  for (let turns = 0; turns < 500; turns++) await setImmediate();
+}
+
+test('a list of 20 MB ends while six clients keep listing 10 MB', async (t) => {
+  const { list } = await withSmallBudget(t);
+  const unread: ConnectionMemory[] = [];
+  const listHalf = () => list('k1', (memory) => unread.push(memory));
+  for (let clients = 0; clients < 6; clients++) listHalf();
+  let hasEnded = false;
+  list('l', () => (hasEnded = true));
+  for (let rounds = 0; rounds < 20 && !hasEnded; rounds++) {
+    await untilReadsWait();
+    for (const memory of unread.splice(0)) {
+      memory.close();
+      listHalf();
+    }
+  }
+  assert.ok(hasEnded);
+});
+
+test('a large list that is never read delays the next one only until its client is evicted', async (t) => {
+  const { budget, clock, list } = await withSmallBudget(t);
+  let responses = 0;
+  for (let clients = 0; clients < 2; clients++) list('l', () => responses++);
+  await untilReadsWait();
+  assert.equal(responses, 1);
+  await until('the second list ends', () => {
+    clock.tick(100);
+    return responses === 2;
+  });
+  assert.equal(budget.evictions, 1);
+});
+
+test('large lists that are cancelled while they wait for room do not block later ones', async (t) => {
+  const { list } = await withSmallBudget(t);
+  const unread: ConnectionMemory[] = [];
+  const calls = Array.from({ length: MAX_LONG_READS }, () =>
+    list('l', (memory) => unread.push(memory)),
+  );
+  await untilReadsWait();
+  for (const call of calls) call.end();
+  list('l', (memory) => unread.push(memory));
+  unread[0]!.close();
+  await untilReadsWait();
+  assert.equal(unread.length, 2);
 });

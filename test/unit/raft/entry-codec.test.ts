@@ -2,14 +2,17 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { crc32 } from 'node:zlib';
 import fc from 'fast-check';
+import { joined } from '../../../src/lib/parts.js';
 import {
   decodeRecords,
-  encodeRecords,
+  gatherRecords,
   makeEntry,
   RECORD_HEADER_BYTES,
-  recordViews,
 } from '../../../src/raft/entry-codec.js';
 import { CorruptRecordError } from '../../../src/raft/errors.js';
+import type { LogEntry } from '../../../src/raft/messages.js';
+
+const encodeRecords = (entries: readonly LogEntry[]) => joined(gatherRecords(entries));
 
 const anyEntries = fc
   .record({
@@ -42,7 +45,7 @@ test('joins the records that follow each other in memory, and no others', () => 
     return decodeRecords(Buffer.from(new Uint8Array(encodeRecords(made)).buffer));
   };
   const [first, second] = [inOwnMemory(1), inOwnMemory(2)];
-  assert.equal(recordViews(first).length, 1);
+  assert.ok(encodeRecords(first).buffer === first[0]!.record.buffer);
   fc.assert(
     fc.property(fc.shuffledSubarray([...first, ...second]), (entries) => {
       assert.deepEqual(encodeRecords(entries), Buffer.concat(entries.map(({ record }) => record)));

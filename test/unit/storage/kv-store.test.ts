@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { test, type TestContext } from 'node:test';
 import type { KvStore, KvWrite, Table } from '../../../src/kv/ports.js';
 import { encodeRevision } from '../../../src/kv/revision-chunks.js';
+import { joined } from '../../../src/lib/parts.js';
 import { DamageError, SnapshotStreamError } from '../../../src/storage/errors.js';
 import { KvStoreOnDisk, tableKey, TABLES } from '../../../src/storage/kv-store.js';
 import { snapshotChunks, SnapshotWriter } from '../../../src/storage/snapshot.js';
@@ -92,7 +93,7 @@ test('detects a lost write that changes many regular keys in the same way', asyn
 test('every read detects a value that is changed, cut off, or belongs to another key', async (t) => {
   const { disk, withStore, batches } = await sample(t);
   const key = Buffer.from('2');
-  const written = batches[1]![0]!.value!;
+  const written = joined(batches[1]![0]!.value!);
   for (const value of [flipped(written, 0), written.subarray(0, 3), batches[0]![0]!.value]) {
     await rewrite(disk, 'kv', [...batches, [{ key: tableKey('revision', key), value }]]);
     await withStore(async (store) => {

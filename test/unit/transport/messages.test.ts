@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { encodeRecords, makeEntry } from '../../../src/raft/entry-codec.js';
+import { joined } from '../../../src/lib/parts.js';
+import { gatherRecords, makeEntry } from '../../../src/raft/entry-codec.js';
 import { PeerMessage } from '../../../src/rpc/generated/raftkv.raft.js';
 import { MalformedMessageError } from '../../../src/rpc/wire.js';
 import {
@@ -73,7 +74,7 @@ test('rejects entries that do not continue the log they claim to continue', () =
 test('rejects an entry with a wrong checksum', () => {
   const message = sampleArgs(5n).appendEntries;
   const bytes = encodeArgs('appendEntries', message);
-  const position = bytes.indexOf(encodeRecords(message.entries)) + 24;
+  const position = bytes.indexOf(joined(gatherRecords(message.entries))) + 24;
   bytes[position] = (bytes[position] as number) ^ 1;
   assert.throws(() => decodeArgs('appendEntries', bytes), malformed(/checksum/));
 });

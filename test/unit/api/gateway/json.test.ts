@@ -141,7 +141,7 @@ test('converts a large message in pieces, and answers others between them', asyn
   const responses = [{ response_range: range }, { response_put: {} }, { response_range: { kvs } }];
   const reply = method.responseSerialize({ header: { revision: 7 }, succeeded: true, responses });
   const pieces = [...toJson(methodAt('KV/Txn').response, reply)];
-  assert.ok(pieces.every((piece) => piece.length < 100_000));
+  assert.ok(pieces.every((piece = '') => piece.length < 100_000));
   const text = pieces.join('');
   const shown = kvs.map(({ key, version }) => ({
     key: key.toString('base64'),

@@ -3,6 +3,7 @@ import { test, type TestContext } from 'node:test';
 import { clientServices } from '../../../../src/api/services.js';
 import { CommandKind } from '../../../../src/kv/commands.js';
 import { silentLogger } from '../../../../src/lib/logger.js';
+import { type Gathered, joined } from '../../../../src/lib/parts.js';
 import { promised } from '../../../../src/member/api.js';
 import type { Member } from '../../../../src/member/member.js';
 import {
@@ -62,7 +63,7 @@ function stream(
       {
         send(message) {
           parts.push(
-            RangeStreamResponse.decode(Buffer.from(message)).rangeResponse as RangeResponse,
+            RangeStreamResponse.decode(Buffer.from(joined(message))).rangeResponse as RangeResponse,
           );
           void Promise.resolve(onPart(parts.length, listener)).then(() => setImmediate(onDrain));
           return false;
@@ -79,10 +80,10 @@ function stream(
 }
 
 async function range(member: Member, request: Partial<RangeRequest>): Promise<RangeResponse> {
-  const result = await promised<{ body: Uint8Array }>((done) =>
+  const result = await promised<{ body: Gathered }>((done) =>
     member.range(rangeOf(request), {}, done),
   );
-  return RangeResponse.decode(Buffer.from(result.body));
+  return RangeResponse.decode(joined(result.body));
 }
 
 test('the parts add up to the response of Range, and only the last one has header, more and count', async (t) => {

@@ -5,6 +5,7 @@ import { EventResponses } from '../../../../src/api/services/watch-responses.js'
 import { WholeResponses } from '../../../../src/api/services/whole-responses.js';
 import { CommandKind } from '../../../../src/kv/commands.js';
 import { silentLogger } from '../../../../src/lib/logger.js';
+import { type Gathered, joined } from '../../../../src/lib/parts.js';
 import { WatchHub } from '../../../../src/member/watches/hub.js';
 import {
   CompactionRequest,
@@ -64,8 +65,8 @@ export class FakeStream implements ServerStream {
   roomBytes = Infinity;
   #onDrain: () => void = () => undefined;
 
-  send(message: Buffer): boolean {
-    this.sent.push(message);
+  send(message: Gathered): boolean {
+    this.sent.push(joined(message));
     return this.isRead;
   }
 

@@ -304,3 +304,12 @@ test('16. errors have the known codes and texts', onLinux, async (t) => {
   const full = await errorOf(level.open());
   assert.ok(full instanceof StorageError && full.isFull, full.message);
 });
+
+test('25: a batch copies a value before `put` returns', async (t) => {
+  const { level } = await newDatabase(t);
+  const value = Buffer.alloc(MIB, 'a');
+  const batch = level.batch().put('key', value, { valueEncoding: 'buffer' });
+  value.fill('b');
+  await batch.write();
+  assert.ok((await level.get('key')) === 'a'.repeat(MIB));
+});
