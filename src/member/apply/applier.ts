@@ -4,8 +4,10 @@ import { COMMANDS } from '../../kv/command-table.js';
 import {
   admitForwardedCommand,
   type Command,
+  CommandKind,
   decodeCommand,
   decodeEntry,
+  readKind,
 } from '../../kv/commands.js';
 import { KvError } from '../../kv/errors.js';
 import { restoreRefused } from '../../kv/restore.js';
@@ -31,6 +33,8 @@ import { SlowApplies } from './slow-applies.js';
  * command that has more keys continues in later turns.
  */
 const APPLY_STEP_KEYS = 5000;
+/** The events of puts up to this size may be joined; see `WatchHub.onApplied`. */
+const SMALL_PUT_BYTES = 2048;
 
 /**
  * The applier calls these handlers only after consensus has started. If a handler throws, the
@@ -53,7 +57,8 @@ export interface ApplierEvents {
  * Invariant: the store on disk never holds a partly applied entry, and always holds the index of
  * the last entry that it includes. To ensure this, flushes, backups and the installation of a
  * snapshot run one at a time, and a flush waits for the end of a command that is applied in steps.
- * Synced watches receive the events of an entry before the next entry is applied.
+ * Synced watches receive the events of an entry before the next entry is applied, unless both are
+ * small puts.
  */
 export class Applier implements StateMachine {
   readonly admitProposal = admitForwardedCommand;
@@ -158,7 +163,7 @@ export class Applier implements StateMachine {
     let next = first;
     for (let mustReturn = false; !mustReturn;) {
       const entry = entries[next++] as LogEntry;
-      const isLarge = !this.#beginOne(entry);
+      const isLarge = !this.#beginOne(entry, entries.at(next));
       if (isLarge) yield* this.#continueOne(entry);
       const hasPaused = isLarge || this.watches.isNotifying || this.kv.isRestoreDue;
       while (this.watches.isNotifying) {
@@ -174,19 +179,20 @@ export class Applier implements StateMachine {
   }
 
   /** @returns false if the command is large and needs further steps */
-  #beginOne(entry: LogEntry): boolean {
+  #beginOne(entry: LogEntry, next: LogEntry | undefined): boolean {
     const command = decodeEntry(entry.payload);
     if (command === null || command instanceof KvError) {
       // Ignore an invalid command, as every other member does. If members stopped instead, all of
       // them would reach the same entry after each restart, and stop again.
       this.kv.applyNoop(entry.index, entry.term);
       this.pending.onApplied(entry, null, null);
+      this.watches.onApplied();
       if (command) this.#logIgnored(entry.index, command);
       return true;
     }
     const outcome = this.kv.beginApply(entry.index, entry.term, command, this.#stepKeys);
     if (this.kv.isRestoreDue) this.#holdReads();
-    else if (outcome !== null) this.#onApplied(entry, command, outcome);
+    else if (outcome !== null) this.#onApplied(entry, command, outcome, next);
     return outcome !== null;
   }
 
@@ -209,9 +215,9 @@ export class Applier implements StateMachine {
     this.#onApplied(entry, decodeCommand(entry.payload), outcome);
   }
 
-  #onApplied(entry: LogEntry, command: Command, outcome: ApplyOutcome): void {
+  #onApplied(entry: LogEntry, command: Command, outcome: ApplyOutcome, next?: LogEntry): void {
     this.pending.onApplied(entry, command, outcome);
-    this.watches.onApplied();
+    this.watches.onApplied(this.isWatched && isSmallPut(entry) && isSmallPut(next));
     this.slowApplies.onApplied(entry.index, command, outcome);
     if (COMMANDS[command.kind].changesMembers) this.events.onMembers(command);
     this.#checkCommandVersion();
@@ -356,4 +362,10 @@ export class Applier implements StateMachine {
     this.#lastStep = result.catch(() => undefined); // the caller of the step receives the error
     return result;
   }
+}
+
+function isSmallPut(entry: LogEntry | undefined): boolean {
+  return (
+    !!entry && entry.sizeBytes <= SMALL_PUT_BYTES && readKind(entry.payload) === CommandKind.put
+  );
 }

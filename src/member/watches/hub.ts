@@ -28,6 +28,13 @@ import { WatchIndex } from './watch-index.js';
  */
 const STEPS_PER_CLOCK_READING = 8;
 
+/**
+ * With this many watches, the events of up to MAX_JOINED_REVISIONS consecutive small puts share one
+ * notification, because each response costs the member and the client much more than an event.
+ */
+const MANY_WATCHES = 64;
+const MAX_JOINED_REVISIONS = 32;
+
 /** The parts of the state machine that watches read. */
 type WatchedKeys = Pick<KvStateMachine, 'revision' | 'compactRevision' | 'changes'>;
 
@@ -45,10 +52,11 @@ export interface HubOptions {
 }
 
 /**
- * All watches of a member. Synced watches receive each revision before the next entry is applied. A
- * watch is unsynced if it lags behind, for example because it starts at a past revision or its
- * client read too slowly. `runWatchCatchUp` reads the missed events from history and sends them.
- * The watch becomes synced in the same turn of the event loop in which it catches up.
+ * All watches of a member. Synced watches receive each revision before the next entry is applied,
+ * except for MANY_WATCHES. A watch is unsynced if it lags behind, for example because it starts at
+ * a past revision or its client read too slowly. `runWatchCatchUp` reads the missed events from
+ * history and sends them. The watch becomes synced in the same turn of the event loop in which it
+ * catches up.
  *
  * The memory that a watch uses depends neither on how far it lags behind, nor on the size of a
  * revision.
@@ -148,15 +156,20 @@ export class WatchHub {
     this.mayHaveWork.notifyAll();
   }
 
-  /** Must be called after each applied entry. See `isNotifying`. */
-  onApplied(): void {
+  /**
+   * Must be called after each applied entry. See `isNotifying`.
+   *
+   * @param isBetweenSmallPuts whether this entry is a small put, and another one is applied next
+   */
+  onApplied(isBetweenSmallPuts = false): void {
     const revision = this.#kv?.revision ?? this.revision;
-    if (revision === this.revision) return;
     this.revision = revision;
-    if (this.#synced.isEmpty) {
+    const count = revision - this.notifiedRevision;
+    if (count === 0 || this.#synced.isEmpty) {
       this.notifiedRevision = revision;
       return;
     }
+    if (isBetweenSmallPuts && count < MAX_JOINED_REVISIONS && this.size >= MANY_WATCHES) return;
     this.#notifying = this.#notifySynced((this.#kv as WatchedKeys).changes, revision);
     this.continueNotifying();
   }
@@ -308,6 +321,9 @@ export class WatchHub {
       this.#recent.markAsLarge(revision);
       return yield* this.#unsyncMatching(log, revision);
     }
+    for (let earlier = revision - 1; earlier > this.notifiedRevision; earlier--) {
+      events.unshift(...this.#recent.read(log, earlier)!);
+    }
     if (events.length === 1) {
       const { key, isDelete } = events[0]!;
       for (const group of this.#synced.findGroups(key, isDelete)) {
@@ -336,15 +352,16 @@ export class WatchHub {
   }
 
   *#notifyGroup(group: WatchGroup, events: readonly SharedEvent[], revision: number): Steps<void> {
+    const first = events[0]?.modRevision ?? revision;
     let isLarge: boolean | undefined;
     for (const watch of group.watches) {
       // Skip a watch that starts at a later revision. Also skip one that became synced while this
       // loop was paused, because it has already received this revision from history.
       if (revision >= watch.next) {
-        if (watch.request.prevKv && (isLarge ??= hasLargePrevKvs(events))) {
-          this.#unsync(watch, revision);
+        if (watch.next > first || (watch.request.prevKv && (isLarge ??= hasLargePrevKvs(events)))) {
+          this.#unsync(watch, Math.max(watch.next, first));
         } else if (!this.#notify(watch, events, revision) && watch.state === 'synced') {
-          watch.next = revision;
+          watch.next = first;
           this.#synced.remove(watch);
           this.#setSlow(watch);
         }
