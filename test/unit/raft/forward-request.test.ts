@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { ForwardedResponse } from '../../../src/raft/messages.js';
+import { decodeReply } from '../../../src/transport/messages.js';
 import { RaftCluster } from './support/cluster.js';
 
 type Response = ForwardedResponse['response'];
@@ -54,9 +55,17 @@ test('there is no response when the leader has none, when this member is the lea
   assert.deepEqual(responses, [[undefined], [undefined], [undefined]]);
 });
 
-test('a request of an earlier term gets no response, even if its receiver is leader again', async () => {
+/** The responses that were sent. A follower does not wait for them beyond the end of its term. */
+function sentResponses({ network }: RaftCluster): Response[] {
+  return network.sent
+    .filter(({ rpc, isReply }) => rpc === 'forwardRequest' && isReply)
+    .map(({ bytes }) => decodeReply('forwardRequest', bytes).response);
+}
+
+test('a request of an earlier term gets no response, even if its receiver is leader again', async (t) => {
   const cluster = await clusterLedByN1();
-  cluster.member('n1').onForwardedRequest = async () => response(5);
+  const handler = t.mock.fn(async () => response(5));
+  cluster.member('n1').onForwardedRequest = handler;
   const responses = forward(cluster, 'n2');
   await cluster.drain();
   const request = cluster.network.messages.find(({ rpc }) => rpc === 'forwardRequest');
@@ -67,6 +76,8 @@ test('a request of an earlier term gets no response, even if its receiver is lea
   await cluster.elect(cluster.member('n1'));
   await cluster.deliverAll();
   assert.deepEqual(responses, [undefined]);
+  assert.deepEqual(sentResponses(cluster), [undefined]);
+  assert.equal(handler.mock.callCount(), 0);
 });
 
 test('a response that was computed while leadership was lost is not sent', async () => {
@@ -79,6 +90,8 @@ test('a response that was computed while leadership was lost is not sent', async
   await cluster.elect(cluster.member('n3'));
   await cluster.deliverAll();
   respond(response(5));
+  await cluster.drain();
   await cluster.deliverAll();
   assert.deepEqual(responses, [undefined]);
+  assert.deepEqual(sentResponses(cluster), [undefined]);
 });
