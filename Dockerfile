@@ -6,7 +6,7 @@ WORKDIR /src
 COPY package.json package-lock.json ./
 RUN npm ci --ignore-scripts
 COPY tsconfig.json tsconfig.build.json ./
-COPY scripts/build.js scripts/
+COPY scripts/build.js scripts/require-install.js scripts/
 COPY proto proto
 COPY src src
 # For `raftkv --version`. `npm run image` sets it; otherwise the commit is unknown.

@@ -1,11 +1,12 @@
 // Compiles and runs the generator: see generator/main.ts. The build, the type check and the tests
 // run this file. With tsx it would take twice as long.
+import '../scripts/require-install.js';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath, pathToFileURL, URL } from 'node:url';
-import { build } from 'esbuild';
 import { commitOf } from './commit.js';
 
+const { build } = await import('esbuild');
 const root = fileURLToPath(new URL('..', import.meta.url));
 // Compile into node_modules, so that the compiled file finds the packages that it imports.
 const folder = mkdtempSync(join(root, 'node_modules', '.generator-'));

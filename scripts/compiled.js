@@ -2,7 +2,6 @@ import { cpSync, mkdtempSync, readdirSync, rmSync, statSync, writeFileSync } fro
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
-import { build } from 'esbuild';
 
 const PREFIX = '.tests-';
 const COMMONJS_FILE = 'src/coordination/recipes/croner.cjs';
@@ -15,6 +14,7 @@ const DAY_MS = 86_400_000;
  */
 export async function compiled(root) {
   await import('../proto/generate.js');
+  const { build } = await import('esbuild');
   const modules = join(root, 'node_modules');
   removeOldFolders(modules);
   const folder = mkdtempSync(join(modules, PREFIX));

@@ -1,9 +1,11 @@
 // `npm run format` formats the changed files, and `npm run format -- --all` all files.
+import './require-install.js';
 import { execSync } from 'node:child_process';
 import process from 'node:process';
-import { ESLint } from 'eslint';
-import tseslint from 'typescript-eslint';
 import { changedFiles, quoted } from './changed-files.js';
+
+const { ESLint } = await import('eslint');
+const { default: tseslint } = await import('typescript-eslint');
 
 const files = process.argv.includes('--all') ? ['.'] : changedFiles();
 if (files.length === 0) process.exit();

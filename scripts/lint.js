@@ -1,5 +1,6 @@
 // `npm run lint` runs all checks, and `npm run lint -- types format` some of them. The checks
 // `format` and `code` look only at the changed files, unless you pass --all.
+import './require-install.js';
 import { exec } from 'node:child_process';
 import console from 'node:console';
 import process from 'node:process';

@@ -1,4 +1,5 @@
 // Prepares `npm start`.
+import './require-install.js';
 import { spawnSync } from 'node:child_process';
 import console from 'node:console';
 import { writeFileSync } from 'node:fs';
