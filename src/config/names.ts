@@ -1,5 +1,7 @@
 import leven from 'leven';
 
+const LAST_WORD = /^[a-z]*-(file|dir|urls)$/;
+
 /**
  * Returns a suggestion such as `; did you mean --name?` for the known name that is most similar to
  * `given`, or the empty string if no name is similar enough.
@@ -13,7 +15,10 @@ export function didYouMean(given: string, known: Iterable<string>, prefix = ''):
     // If `given` is short, suggest only names that start with the same letter, because two edits
     // can turn a three-letter word into almost any other three-letter word.
     if (given.length <= 3 && given[0] !== name[0]) continue;
-    const distance = leven(given, name);
+    // `--config` and `--conf` are close to `--config-file`, although many letters are missing.
+    const isShortened =
+      given.length > 2 && name.startsWith(given) && LAST_WORD.test(name.slice(given.length));
+    const distance = isShortened ? 1 : leven(given, name);
     if (distance < best) {
       best = distance;
       advice = `; did you mean ${prefix}${name}?`;

@@ -83,6 +83,7 @@ test('config check reports errors, and creates nothing', async () => {
   for (const [args, line] of [
     [[bad], /bad\.yaml:2: data-dirr: unknown key; did you mean data-dir\?$/m],
     [['--heartbeat-interval', '900'], /--election-timeout 1000 ms is too short/],
+    [['--config', bad], /unknown flag: --config; did you mean --config-file\?$/m],
     [['--nmae', 'n1'], /unknown flag: --nmae; did you mean --name\?$/m],
     [
       ['--cert-file=/nowhere/n1.crt', '--key-file=/nowhere/n1.key'],

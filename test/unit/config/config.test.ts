@@ -266,6 +266,11 @@ test('rejects each invalid file with its line', async () => {
 test('rejects each invalid configuration with one line that says what to do', async () => {
   for (const [line, expected] of [
     ['--nmae x', /^unknown flag: --nmae; did you mean --name\?$/],
+    ['--config x', /^unknown flag: --config; did you mean --config-file\?$/],
+    ['--conf x', /did you mean --config-file\?$/],
+    ['--data x', /did you mean --data-dir\?$/],
+    ['--listen-peer x', /did you mean --listen-peer-urls\?$/],
+    ['--force', /^unknown flag: --force; see --help$/],
     ['--name', /flag needs an argument: --name/],
     ['--pre-vote false', /"false" is not a flag/],
     ['--cert-file /x', /^--cert-file needs --key-file$/],
