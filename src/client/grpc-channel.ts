@@ -330,7 +330,8 @@ const EXPLANATIONS = new Map([
   [/EHOSTUNREACH|ENETUNREACH/, 'no route to this host'],
   [
     /^Failed to connect|socket hang up|Connection closed|ECONNRESET|EPIPE/,
-    'the peer closed the connection; it may require TLS (https://) or a different certificate',
+    'the peer closed the connection; it may be a peer port (2380 by default) instead of a ' +
+      'client port, or require TLS (https://) or a different certificate',
   ],
   [/the peer does not use TLS/, 'the peer does not use TLS; use http:// to connect without it'],
   [

@@ -5,6 +5,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { methods } from '../../support/wire/etcd-messages.js';
+import { raftkv } from '../../unit/cli/raftkv.js';
 import { callOnce } from './harness.js';
 import { Link } from './link.js';
 import { freePort } from './ports.js';
@@ -45,6 +46,18 @@ scenario('a capture of the peer ports has no key, value or secret', [], async (r
     [],
   );
 });
+
+scenario(
+  'a command suggests that its endpoint is a peer port',
+  ['--voters=1'],
+  async (replicas) => {
+    const [member] = (await replicas.create(1)) as [Replica];
+    replicas.start(member);
+    await member.ready();
+    const { stderr } = await raftkv(['get', 'key', `--endpoints=${member.peerUrl}`]);
+    assert.match(stderr, /closed the connection; it may be a peer port/);
+  },
+);
 
 scenario('the secret is replaced in two steps, without a restart', [], async (replicas) => {
   const members = await replicas.create(3);

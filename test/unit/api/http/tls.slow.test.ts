@@ -195,7 +195,7 @@ test('rejects a client without TLS on a TLS port, and one with TLS on a plaintex
   const { port, lines } = await secured();
   assert.match(
     await ask(port, null, '127.0.0.1', 'http://'),
-    /the peer closed the connection; it may require TLS/,
+    /the peer closed the connection; it may .* require TLS/,
   );
   const socket = connectPlain(port, '127.0.0.1');
   socket.end('GET /health HTTP/1.1\r\nhost: a\r\n\r\n');
