@@ -86,6 +86,9 @@ spec:
             # With more than three pods, the cluster chooses voters on different nodes.
             - name: ZONE
               valueFrom: { fieldRef: { fieldPath: spec.nodeName } }
+            # See "Memory" in docs/explanation/space-and-memory.md.
+            - { name: MALLOC_ARENA_MAX, value: '1' }
+            - { name: NODE_OPTIONS, value: '--max-semi-space-size=8' }
           ports:
             - { name: http, containerPort: 3000 }
             - { name: peer, containerPort: 2380 }
@@ -96,8 +99,9 @@ spec:
             preStop:
               sleep: { seconds: 40 }
           # Without a CPU request, a replica on a busy node can be too slow to hand over its vote.
+          # The memory is for a busy member with few keys. Add what your application needs.
           resources:
-            requests: { cpu: 250m, memory: 256Mi }
+            requests: { cpu: 250m, memory: 384Mi }
           # The port opens when the replica has joined. A restart would not help a replica that is
           # waiting for the others, so this probe allows a day.
           startupProbe:

@@ -116,6 +116,16 @@ test('the systemd unit allows the files that a member needs', () => {
   assert.ok(limit >= MIN_DESCRIPTORS);
 });
 
+test('the image, the systemd unit and the example for Kubernetes have both memory settings', () => {
+  const example = 'examples/kubernetes/api.yaml';
+  for (const path of ['Dockerfile', 'config/systemd/raftkv.service', example]) {
+    assert.deepEqual(numbersIn(path, "MALLOC_ARENA_MAX(?:=|, value: ')"), [1]);
+    assert.deepEqual(numbersIn(path, '--max-semi-space-size='), [8]);
+  }
+  // The application needs memory too.
+  assert.ok(numbersIn(example, 'memory: ').every((mib) => mib * 2 ** 20 > MIN_CONTAINER_BYTES));
+});
+
 test('the volumes of the chart have room for the default quota', () => {
   const { storage, backups } = parse(read('config/helm/values.yaml')) as {
     storage: { size: string };
