@@ -266,8 +266,9 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
   }
 
   /**
-   * Waits until this client owns the lock. Clients get it in the order of their requests. Names do
-   * not form a hierarchy: other keys and locks below `<name>/` do not block this lock.
+   * Waits until this client owns the lock. Requests get it in the order in which they reach the
+   * cluster, and a coordinator sends only a few at a time. Names do not form a hierarchy: other
+   * keys and locks below `<name>/` do not block this lock.
    *
    * @throws {@link CoordinationError} `COORDINATION_TIMEOUT` after `waitMs`
    * @example

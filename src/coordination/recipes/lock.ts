@@ -119,7 +119,7 @@ export class Lock implements AsyncDisposable {
   /**
    * The fencing token. It is greater than the token of every earlier owner. A resource that the
    * lock protects must remember the largest token that it has seen, and reject writes with a
-   * smaller token.
+   * smaller token. This rule does not fit permits or readers, which hold a lock together.
    */
   readonly token: number;
   /**
