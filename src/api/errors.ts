@@ -125,10 +125,13 @@ export const INVALID_AUTH_TOKEN = {
   code: Status.UNAUTHENTICATED,
   message: EtcdError.invalidAuthToken,
 };
-export const REPLY_DISCARDED = unknown(
-  'raftkv: the request was executed, but its response is larger than the ' +
-    '--max-response-bytes of this member; read the keys to learn the outcome',
-);
+export const REPLY_DISCARDED = {
+  ...unknown(
+    'raftkv: the request was executed, but its response is larger than the ' +
+      '--max-response-bytes of this member; read the keys to learn the outcome',
+  ),
+  detail: 'the write was applied, but its response is larger than --max-response-bytes',
+};
 export const LEADER_TRANSFER_TIMEOUT = unknown(
   'etcdserver: request timed out, leader transfer took too long',
 );

@@ -1,12 +1,14 @@
-import { EtcdError, Status } from '../rpc/status.js';
+import { EtcdError, ProtocolText, Status } from '../rpc/status.js';
 
 /** The error of a failed call, with the gRPC status code and the server's message. */
 export class ChannelError extends Error {
+  /** @param detail see `CallStatus`. Other messages stay as they are, to be recognized later */
   constructor(
     readonly status: number,
     message: string,
+    detail?: string,
   ) {
-    super(message);
+    super(detail && message === ProtocolText.replyTooLarge ? `${message}: ${detail}` : message);
   }
 }
 

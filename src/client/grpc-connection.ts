@@ -2,7 +2,7 @@ import * as grpc from '@grpc/grpc-js';
 import { SystemClock, withoutPauses } from '../lib/clock.js';
 import { Deadlines } from '../lib/deadlines.js';
 import { onAbort } from '../lib/on-abort.js';
-import { DETAIL_TRAILER, ProtocolText, Status } from '../rpc/status.js';
+import { DETAIL_TRAILER, Status } from '../rpc/status.js';
 import {
   CANCELLED,
   type ChannelCall,
@@ -215,9 +215,7 @@ function toError(
   if (REFUSALS.includes(details)) {
     details = hasReceivedGoAway(active) ? REFUSED_AFTER_GOAWAY : STREAM_REFUSED;
   }
-  if (details === ProtocolText.replyTooLarge) {
-    details = [details, ...(metadata?.get(DETAIL_TRAILER) ?? [])].join(': ');
-  }
   // etcd 3.7 cancels a call at its deadline, sometimes before the client's own timer fires.
-  return new ChannelError(code === Status.CANCELLED ? Status.DEADLINE_EXCEEDED : code, details);
+  const status = code === Status.CANCELLED ? Status.DEADLINE_EXCEEDED : code;
+  return new ChannelError(status, details, metadata?.get(DETAIL_TRAILER).join());
 }

@@ -191,8 +191,8 @@ class OpenCall implements ChannelStream, Bounded {
   }
 }
 
-function toChannelError({ code, message }: CallStatus): ChannelError {
-  return new ChannelError(code, message);
+function toChannelError({ code, message, detail }: CallStatus): ChannelError {
+  return new ChannelError(code, message, detail);
 }
 
 /** The frames from a member that do not belong to any call. */

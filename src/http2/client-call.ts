@@ -1,4 +1,4 @@
-import { type Gathered } from '../lib/parts.js';
+import type { Gathered } from '../lib/parts.js';
 import type { CallStatus } from '../rpc/handlers.js';
 import { Status } from '../rpc/status.js';
 import { MessageReader } from './incoming-messages.js';

@@ -1,6 +1,6 @@
 import { SMALL_RESPONSE_BYTES } from '../admission/memory-budget.js';
 import { asError } from '../lib/errors.js';
-import { type Gathered } from '../lib/parts.js';
+import type { Gathered } from '../lib/parts.js';
 import type { CallStatus, ServerStream, StreamHandler, StreamListener } from '../rpc/handlers.js';
 import { Status } from '../rpc/status.js';
 import { Call } from './call.js';

@@ -1,4 +1,4 @@
-import { type Gathered } from '../lib/parts.js';
+import type { Gathered } from '../lib/parts.js';
 import { voterCountProblem } from '../lib/voters.js';
 import {
   AuthUserDeleteRequest,

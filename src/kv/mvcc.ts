@@ -1,5 +1,5 @@
 import { BufferPool } from '../lib/buffer-pool.js';
-import { type Gathered } from '../lib/parts.js';
+import type { Gathered } from '../lib/parts.js';
 import { asKvError } from './errors.js';
 import type { KeyString } from './key.js';
 import { KeyHistory, type KeyIndex } from './key-index.js';

@@ -1,5 +1,5 @@
 import { RaftkvError } from '../lib/errors.js';
-import { type Gathered } from '../lib/parts.js';
+import type { Gathered } from '../lib/parts.js';
 
 /**
  * A position in the history of the key space. `main` is the revision as etcd defines it, and `sub`

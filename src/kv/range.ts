@@ -355,7 +355,10 @@ class RangeRead {
     const bytes = kv?.length ?? history.bytes(position) - REVISION_BYTES;
     this.limit.spend(bytes + FIELD_BYTES);
     this.budget.spend(bytes);
-    if (kv === null || this.limit.isDiscarded) return;
+    if (kv === null || this.limit.isDiscarded) {
+      this.#parts = null;
+      return;
+    }
     if (this.#kvsBytes >= JOINED_PART_BYTES) {
       (this.#parts ??= new Parts()).add(encodeRangeBody(this.#kvs.splice(0), false, 0));
       this.#kvsBytes = 0;

@@ -1,4 +1,4 @@
-import { type Gathered } from '../lib/parts.js';
+import type { Gathered } from '../lib/parts.js';
 import { KvError } from './errors.js';
 
 /**
@@ -61,11 +61,10 @@ export class ReplyLimit {
 /** @throws KvError KV_REPLY_TOO_LARGE */
 export function assertReplyFits(bytes: number, limitBytes: number): void {
   if (bytes <= limitBytes) return;
-  const isFixed = limitBytes === MAX_TXN_REPLY_BYTES || limitBytes === MAX_REPLY_BYTES;
-  const raise = isFixed ? '' : ', or give the member more memory or a higher --max-response-bytes';
   throw new KvError(
     'KV_REPLY_TOO_LARGE',
     `the response needs at least ${bytes} bytes, but the limit is ${limitBytes}; ` +
-      `request fewer keys at a time${raise}`,
+      'request fewer keys at a time, or give the member more memory or a higher ' +
+      '--max-response-bytes (neither raises the limit of a transaction above 128 MiB)',
   );
 }

@@ -1,6 +1,6 @@
 import { asError } from '../lib/errors.js';
 import { CACHE_BYTES } from '../lib/limits.js';
-import { type Gathered } from '../lib/parts.js';
+import type { Gathered } from '../lib/parts.js';
 import type { RangeRequest, TxnRequest } from '../rpc/generated/etcdserverpb.js';
 import { Member } from '../rpc/generated/raftkv.store.js';
 import { AlarmTable, decodeAlarmRecord } from './alarms.js';

@@ -96,7 +96,10 @@ export function costOfWrite({ index, records, maxReplyBytes }: Mvcc, write: Writ
   // This limit depends on the member, so it cannot be checked again when the write is applied.
   const refusal =
     reads.sortedBytes > maxReplyBytes
-      ? tooCostly(`sort ${reads.sortedBytes} bytes of values`, maxReplyBytes)
+      ? tooCostly(
+          `sort ${reads.sortedBytes} bytes of values, more than --max-response-bytes`,
+          maxReplyBytes,
+        )
       : cost.refusal;
   return { copiedBytes: cost.copiedBytes, visitedKeys, readBytes, refusal };
 }

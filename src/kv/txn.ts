@@ -1,5 +1,5 @@
 import { MAX_SHARED_GETS } from '../lib/limits.js';
-import { type Gathered } from '../lib/parts.js';
+import type { Gathered } from '../lib/parts.js';
 import type {
   DeleteRangeRequest,
   PutRequest,

@@ -110,6 +110,7 @@ export const RoutineWarning = {
   connectionClosed: 'closed a connection',
   connectionRejected: 'rejected connection',
   dialFailed: 'failed to connect to peer',
+  limitExceeded: 'a request has exceeded a limit',
   logConflict: 'deleting log entries that conflict with the log of the leader',
   noLeader: 'no leader, serving only status and serializable reads',
   peerUnreachable: 'peer is unreachable',

@@ -4,7 +4,7 @@ import type { Credentials } from '../kv/auth/permissions.js';
 import type { CommandKind } from '../kv/commands.js';
 import type { KeyString } from '../kv/key.js';
 import type { KvResult } from '../kv/results.js';
-import { type Gathered } from '../lib/parts.js';
+import type { Gathered } from '../lib/parts.js';
 import type { CallBudget, RequestProgress } from '../rpc/handlers.js';
 
 /**

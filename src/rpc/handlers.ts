@@ -1,7 +1,7 @@
 import type { PeerCertificate } from 'node:tls';
 import type { Admission } from '../admission/admission.js';
 import { MEMBER, type Owner } from '../admission/callers.js';
-import { type Gathered } from '../lib/parts.js';
+import type { Gathered } from '../lib/parts.js';
 import { EtcdError, Status } from './status.js';
 
 /** The status that a client receives for a failed call. Its code and message match etcd's. */

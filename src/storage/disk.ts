@@ -1,4 +1,5 @@
-import { type Gathered } from '../lib/parts.js';
+import type { Gathered } from '../lib/parts.js';
+
 /**
  * The names of the database that holds the term, the vote and the log. A log compaction replaces
  * the database with a new one, so two names are used alternately.

@@ -1,4 +1,4 @@
-import { type Gathered } from '../lib/parts.js';
+import type { Gathered } from '../lib/parts.js';
 import { SeededMap } from '../lib/seeded-map.js';
 import { checkTerm } from '../raft/messages.js';
 import { type Introduction, PeerMessage } from '../rpc/generated/raftkv.raft.js';

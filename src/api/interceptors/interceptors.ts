@@ -1,7 +1,7 @@
 import { CALL_BYTES } from '../../admission/memory-budget.js';
 import { unpooled } from '../../lib/buffer-pool.js';
 import { asError } from '../../lib/errors.js';
-import { LimitedLog } from '../../lib/logger.js';
+import { LimitedLog, RoutineWarning } from '../../lib/logger.js';
 import type { MemberApi } from '../../member/api.js';
 import { KVService, RangeRequest } from '../../rpc/generated/etcdserverpb.js';
 import { METHODS } from '../../rpc/generated/methods.js';
@@ -216,7 +216,7 @@ export class Interceptors {
 
   #logExceeded({ path }: Method, { peerAddress }: CallContext, reason: string): void {
     const fields = { method: path, peerAddress, reason };
-    this.#log.warn(path, fields, 'refused a request that exceeds a limit');
+    this.#log.warn(path, fields, RoutineWarning.limitExceeded);
   }
 
   #count(call: CallContext, type: 'unary' | 'stream'): void {

@@ -4,7 +4,7 @@ import { KvError, roleNotFound, userNotFound } from '../../kv/errors.js';
 import { FROM_KEY } from '../../kv/key.js';
 import type { KvResult } from '../../kv/results.js';
 import type { Logger } from '../../lib/logger.js';
-import { type Gathered } from '../../lib/parts.js';
+import type { Gathered } from '../../lib/parts.js';
 import { type MemberApi, promised } from '../../member/api.js';
 import { Permission_Type } from '../../rpc/generated/authpb.js';
 import {

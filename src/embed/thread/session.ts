@@ -241,17 +241,17 @@ export class NodeSession {
     else this.#calls.get(id)?.listener?.onMessage(message);
   }
 
-  #explained({ code, message }: CallStatus): CallStatus {
-    const why = message === EtcdError.noLeader && this.parts.whyNoLeader?.();
-    return { code, message: why ? `${message}: ${why}` : message };
+  #explained(status: CallStatus): CallStatus {
+    const why = status.message === EtcdError.noLeader && this.parts.whyNoLeader?.();
+    return why ? { ...status, message: `${status.message}: ${why}` } : status;
   }
 
   /** Ends a call and returns it, or returns undefined if it had already ended. */
   #end(id: number, status: CallStatus | null): NodeCall | undefined {
     const call = this.#remove(id);
     if (call === undefined) return undefined;
-    // Copy the fields, because the status can be an Error, and JSON omits the message of an Error.
-    const plain = status && { code: status.code, message: status.message };
+    // Copy the message, because the status can be an Error, and JSON omits the message of an Error.
+    const plain = status && { ...status, message: status.message };
     this.frames.send(id, { kind: 'end', status: plain });
     return call;
   }

@@ -58,7 +58,7 @@ export interface ApplierEvents {
  * the last entry that it includes. To ensure this, flushes, backups and the installation of a
  * snapshot run one at a time, and a flush waits for the end of a command that is applied in steps.
  * Synced watches receive the events of an entry before the next entry is applied, unless both are
- * small puts.
+ * puts that may share a notification.
  */
 export class Applier implements StateMachine {
   readonly admitProposal = admitForwardedCommand;
@@ -166,13 +166,15 @@ export class Applier implements StateMachine {
       const isLarge = !this.#beginOne(entry, entries.at(next));
       if (isLarge) yield* this.#continueOne(entry);
       const hasPaused = isLarge || this.watches.isNotifying || this.kv.isRestoreDue;
+      mustReturn =
+        next === entries.length || hasPaused || this.#mustFlush || this.context.scheduler.isOver;
+      // Do not keep events back while other work runs.
+      if (mustReturn && !this.watches.isNotifying) this.watches.onApplied();
       while (this.watches.isNotifying) {
         this.#resumeReads();
         yield;
         this.watches.continueNotifying();
       }
-      mustReturn =
-        next === entries.length || hasPaused || this.#mustFlush || this.context.scheduler.isOver;
     }
     this.#resumeReads();
     return next;
@@ -190,9 +192,17 @@ export class Applier implements StateMachine {
       if (command) this.#logIgnored(entry.index, command);
       return true;
     }
+    const bytesBefore = this.kv.bytes;
     const outcome = this.kv.beginApply(entry.index, entry.term, command, this.#stepKeys);
+    // Measure the record instead of the request, which is small for a put with `ignore_value`.
+    const mayJoin =
+      this.isWatched &&
+      command.kind === CommandKind.put &&
+      this.kv.bytes - bytesBefore <= SMALL_PUT_BYTES &&
+      next !== undefined &&
+      readKind(next.payload) === CommandKind.put;
     if (this.kv.isRestoreDue) this.#holdReads();
-    else if (outcome !== null) this.#onApplied(entry, command, outcome, next);
+    else if (outcome !== null) this.#onApplied(entry, command, outcome, mayJoin);
     return outcome !== null;
   }
 
@@ -215,9 +225,9 @@ export class Applier implements StateMachine {
     this.#onApplied(entry, decodeCommand(entry.payload), outcome);
   }
 
-  #onApplied(entry: LogEntry, command: Command, outcome: ApplyOutcome, next?: LogEntry): void {
+  #onApplied(entry: LogEntry, command: Command, outcome: ApplyOutcome, mayJoin = false): void {
     this.pending.onApplied(entry, command, outcome);
-    this.watches.onApplied(this.isWatched && isSmallPut(entry) && isSmallPut(next));
+    this.watches.onApplied(mayJoin);
     this.slowApplies.onApplied(entry.index, command, outcome);
     if (COMMANDS[command.kind].changesMembers) this.events.onMembers(command);
     this.#checkCommandVersion();
@@ -362,10 +372,4 @@ export class Applier implements StateMachine {
     this.#lastStep = result.catch(() => undefined); // the caller of the step receives the error
     return result;
   }
-}
-
-function isSmallPut(entry: LogEntry | undefined): boolean {
-  return (
-    !!entry && entry.sizeBytes <= SMALL_PUT_BYTES && readKind(entry.payload) === CommandKind.put
-  );
 }

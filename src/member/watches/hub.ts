@@ -10,7 +10,7 @@ import { asError } from '../../lib/errors.js';
 import type { Random } from '../../lib/random.js';
 import type { KeyChange, WatchListener, WatchRequest } from '../calls.js';
 import { stoppedError } from '../errors.js';
-import { readBatch, TURN_CHANGES, TurnBudget } from './catch-up.js';
+import { readBatch, TURN_BYTES, TURN_CHANGES, TurnBudget } from './catch-up.js';
 import { HeldHistory } from './held-history.js';
 import { LargeRevisions } from './large-revisions.js';
 import {
@@ -53,10 +53,10 @@ export interface HubOptions {
 
 /**
  * All watches of a member. Synced watches receive each revision before the next entry is applied,
- * except for MANY_WATCHES. A watch is unsynced if it lags behind, for example because it starts at
- * a past revision or its client read too slowly. `runWatchCatchUp` reads the missed events from
- * history and sends them. The watch becomes synced in the same turn of the event loop in which it
- * catches up.
+ * except that consecutive puts may share a notification. A watch is unsynced if it lags behind, for
+ * example because it starts at a past revision or its client read too slowly. `runWatchCatchUp`
+ * reads the missed events from history and sends them. The watch becomes synced in the same turn of
+ * the event loop in which it catches up.
  *
  * The memory that a watch uses depends neither on how far it lags behind, nor on the size of a
  * revision.
@@ -159,9 +159,10 @@ export class WatchHub {
   /**
    * Must be called after each applied entry. See `isNotifying`.
    *
-   * @param isBetweenSmallPuts whether this entry is a small put, and another one is applied next
+   * @param mayJoin whether this entry is a small put, and another put is applied next. If the caller
+   *   pauses first, it must call this method again without `mayJoin`
    */
-  onApplied(isBetweenSmallPuts = false): void {
+  onApplied(mayJoin = false): void {
     const revision = this.#kv?.revision ?? this.revision;
     this.revision = revision;
     const count = revision - this.notifiedRevision;
@@ -169,7 +170,7 @@ export class WatchHub {
       this.notifiedRevision = revision;
       return;
     }
-    if (isBetweenSmallPuts && count < MAX_JOINED_REVISIONS && this.size >= MANY_WATCHES) return;
+    if (mayJoin && count < MAX_JOINED_REVISIONS && this.size >= MANY_WATCHES) return;
     this.#notifying = this.#notifySynced((this.#kv as WatchedKeys).changes, revision);
     this.continueNotifying();
   }
@@ -353,12 +354,17 @@ export class WatchHub {
 
   *#notifyGroup(group: WatchGroup, events: readonly SharedEvent[], revision: number): Steps<void> {
     const first = events[0]?.modRevision ?? revision;
+    // Joined revisions must not make a larger response than catching up would.
+    const maxBytes = first < revision ? TURN_BYTES : undefined;
     let isLarge: boolean | undefined;
     for (const watch of group.watches) {
       // Skip a watch that starts at a later revision. Also skip one that became synced while this
       // loop was paused, because it has already received this revision from history.
       if (revision >= watch.next) {
-        if (watch.next > first || (watch.request.prevKv && (isLarge ??= hasLargePrevKvs(events)))) {
+        if (
+          watch.next > first ||
+          (watch.request.prevKv && (isLarge ??= hasLargePrevKvs(events, maxBytes)))
+        ) {
           this.#unsync(watch, Math.max(watch.next, first));
         } else if (!this.#notify(watch, events, revision) && watch.state === 'synced') {
           watch.next = first;

@@ -168,11 +168,11 @@ export class SharedEvent implements KeyChange {
 const LARGE_REVISION_BYTES = 4 * 1024 * 1024;
 
 /** Whether the previous values of these events are too large to be read at once. */
-export function hasLargePrevKvs(events: readonly SharedEvent[]): boolean {
-  return (
-    events.length > 1 &&
-    events.reduce((sum, event) => sum + event.prevKvBytes, 0) > LARGE_REVISION_BYTES
-  );
+export function hasLargePrevKvs(
+  events: readonly SharedEvent[],
+  maxBytes = LARGE_REVISION_BYTES,
+): boolean {
+  return events.length > 1 && events.reduce((sum, event) => sum + event.prevKvBytes, 0) > maxBytes;
 }
 
 /** A batch of events for one watch. A revision is never split across batches. */
