@@ -19,7 +19,7 @@ const SECTIONS = {
     'get, median ms': '20 ms apart: get, p50 ms',
     'update, median ms': '20 ms apart: update, p50 ms',
     'update, 99th percentile ms': '20 ms apart: update, p99 ms',
-    'update to its event, median ms': '20 ms apart: event, p50 ms',
+    'delay of an event, median ms': '20 ms apart: event, p50 ms',
   },
   'The same load on loopback (less is better)': {
     'get, median ms': '0 ms apart: get, p50 ms',
