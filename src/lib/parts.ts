@@ -81,8 +81,8 @@ const singleUse = new WeakSet<Uint8Array>();
 
 /**
  * Allocates a part of a response that is sent to only one client, and is not read afterwards. V8
- * runs a full garbage collection whenever buffers have grown by a few dozen megabytes, so the sender
- * frees such a part itself, with `freeIfSingleUse`. The buffer is not initialized.
+ * runs a full garbage collection whenever buffers have grown by a few dozen megabytes, so the
+ * sender frees such a part itself, with `freeIfSingleUse`. The buffer is not initialized.
  */
 export function allocateSingleUse(size: number): Buffer {
   if (size < MIN_FREED_BYTES) return Buffer.allocUnsafe(size);

@@ -159,8 +159,8 @@ export class WatchHub {
   /**
    * Must be called after each applied entry. See `isNotifying`.
    *
-   * @param mayJoin whether this entry is a small put, and another put is applied next. If the caller
-   *   pauses first, it must call this method again without `mayJoin`
+   * @param mayJoin whether this entry is a small put, and another put is applied next. If the
+   *   caller pauses first, it must call this method again without `mayJoin`
    */
   onApplied(mayJoin = false): void {
     const revision = this.#kv?.revision ?? this.revision;

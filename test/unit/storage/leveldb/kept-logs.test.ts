@@ -4,6 +4,7 @@ import { syncBuiltinESMExports } from 'node:module';
 import { join } from 'node:path';
 import { test, type TestContext } from 'node:test';
 import { ClassicLevel } from 'classic-level';
+import { joined } from '../../../../src/lib/parts.js';
 import { operationsOf } from '../../../../src/storage/leveldb/formats.js';
 import { LevelDatabase } from '../../../../src/storage/leveldb/level-database.js';
 import { LevelDisk } from '../../../../src/storage/leveldb/level-disk.js';
@@ -129,7 +130,7 @@ test('24. LevelDB recovers the expected batches from a damaged log', async (t) =
       await level.close();
       const expected = [...recoverableBatches(damaged)]
         .flatMap((batch) => [...operationsOf(batch)])
-        .map(({ key, value }) => [String(key), String(value)]);
+        .map(({ key, value }) => [String(key), String(value && joined(value))]);
       assert.deepEqual(recovered, expected);
     }
   }
