@@ -4,6 +4,7 @@ import { ChannelError } from '../../../src/client/channel.js';
 import { ClusterClient } from '../../../src/client/cluster-client.js';
 import { ClientError } from '../../../src/client/errors.js';
 import { AuthService, MaintenanceService } from '../../../src/rpc/generated/etcdserverpb.js';
+import { SeededRandom } from '../../../src/testing/simulation/random.js';
 import { ManualClock } from '../../support/manual-clock.js';
 import { ScriptedChannel } from './scripted-channel.js';
 
@@ -16,7 +17,7 @@ let client: ClusterClient;
 beforeEach(() => {
   clock = new ManualClock();
   members = [new ScriptedChannel('one'), new ScriptedChannel('two'), new ScriptedChannel('three')];
-  client = new ClusterClient(members, { clock });
+  client = new ClusterClient(members, { clock, random: new SeededRandom(1n) });
 });
 afterEach(() => client.close());
 
