@@ -34,7 +34,7 @@ export const DISCARDED_BODY = Buffer.alloc(0);
 
 /** Limits the size of a response while it is built. */
 export class ReplyLimit {
-  bytes = 0;
+  #bytes = 0;
 
   /** @param keptBytes the size above which the response is counted but not built */
   constructor(
@@ -44,17 +44,17 @@ export class ReplyLimit {
   ) {}
 
   get isDiscarded(): boolean {
-    return this.bytes > this.keptBytes;
+    return this.#bytes > this.keptBytes;
   }
 
   /** @throws KvError KV_REPLY_TOO_LARGE */
   spend(bytes: number): void {
-    assertReplyFits((this.bytes += bytes), this.limitBytes);
+    assertReplyFits((this.#bytes += bytes), this.limitBytes);
   }
 
   /** @throws KvError KV_REPLY_TOO_LARGE if the response to a read was not built */
   assertKept(): void {
-    if (!this.isWrite) assertReplyFits(this.bytes, this.keptBytes);
+    if (!this.isWrite) assertReplyFits(this.#bytes, this.keptBytes);
   }
 }
 

@@ -43,8 +43,8 @@ export class ReadBarrier {
   ) {}
 
   /**
-   * Like `pass`, but returns a promise. It rejects as soon as the call is cancelled, and also if
-   * the entries that were applied meanwhile have taken away the caller's permission.
+   * Resolves when this member has applied every entry that was committed before the call. Rejects
+   * as soon as the call is cancelled, or if those entries have revoked the caller's permission.
    */
   async passed({
     budget,
