@@ -26,7 +26,10 @@ export class Parts {
 
   add(bytes: Gathered): this {
     if (bytes instanceof Parts) {
-      for (const part of bytes.list) this.add(part);
+      // Finished parts are not joined again, or each level of nesting would copy them.
+      for (const part of bytes.#parts) this.list.push(part);
+      this.length += bytes.length - bytes.#smallBytes;
+      for (const piece of bytes.#small) this.add(piece);
       return this;
     }
     this.length += bytes.length;

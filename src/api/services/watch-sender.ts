@@ -2,6 +2,7 @@ import { SMALL_RESPONSE_BYTES } from '../../admission/memory-budget.js';
 import { encodeWatchNotice, type WatchNotice } from '../../kv/wire/watch.js';
 import { unpooled } from '../../lib/buffer-pool.js';
 import { Condition } from '../../lib/condition.js';
+import type { Gathered } from '../../lib/parts.js';
 import type { KeyChange, Watch } from '../../member/api.js';
 import type { CallStatus, ServerStream } from '../../rpc/handlers.js';
 import { Status } from '../../rpc/status.js';
@@ -58,7 +59,7 @@ interface Transfer {
    */
   readonly parts: Buffer[];
   bytes: number;
-  /** All parts have been collected and are waiting to be joined. */
+  /** All parts have been collected and are waiting to be sent. */
   isComplete: boolean;
   /** Replies to watch requests. They are held back until the transfer ends. */
   readonly notices: Uint8Array[];
@@ -240,8 +241,8 @@ export class WatchSender {
         }
         return true;
       },
-      send: (joined) => {
-        this.#send(joined);
+      send: (message) => {
+        this.#send(message);
         this.#endTransfer();
       },
       fail: (thrown) => transfer.watch.onFailed(thrown),
@@ -268,7 +269,7 @@ export class WatchSender {
     this.#resumeWaiting();
   }
 
-  #send(response: Uint8Array): void {
+  #send(response: Gathered): void {
     if (!this.stream.send(response)) this.#isBlocked = true;
   }
 

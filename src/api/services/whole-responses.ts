@@ -1,10 +1,10 @@
 import Denque from 'denque';
 import { MEMBER } from '../../admission/callers.js';
 import type { TurnScheduler } from '../../admission/turn-scheduler.js';
-import { joinInSteps } from '../../kv/wire/responses.js';
 import { Condition } from '../../lib/condition.js';
+import { Parts } from '../../lib/parts.js';
 
-/** A watch response whose parts are waiting to be joined and sent. */
+/** A watch response whose parts are waiting to be sent. */
 export interface WholeResponse {
   readonly parts: readonly Buffer[];
   readonly isCancelled: () => boolean;
@@ -14,16 +14,14 @@ export interface WholeResponse {
    * response leaves the queue, and its sender adds it again later.
    */
   readonly untilRoom: () => Promise<boolean>;
-  /** Sends the joined parts. */
-  readonly send: (response: Buffer) => void;
+  readonly send: (response: Parts) => void;
   readonly fail: (thrown: unknown) => void;
 }
 
 /**
  * Builds the responses for watches without the `fragment` option. Such a watch must receive all
- * events of a revision in one response, but the member delivers a large revision in parts. This
- * class joins those parts. Identical watches share the parts, but each joined response is a
- * separate copy. To limit memory, the responses are therefore built one at a time, and no faster
+ * events of a revision in one response, but the member delivers a large revision in parts. Identical
+ * watches share those parts. To limit memory, the responses are sent one at a time, and no faster
  * than clients read them.
  */
 export class WholeResponses {
@@ -56,10 +54,10 @@ export class WholeResponses {
 }
 
 function* sendInSteps({ parts, send, isCancelled }: WholeResponse): Generator<void, void> {
-  const steps = joinInSteps(parts);
-  while (!isCancelled()) {
-    const { done, value } = steps.next();
-    if (done === true) return send(value);
+  const response = new Parts();
+  for (const part of parts) {
+    response.add(part);
     yield;
   }
+  if (!isCancelled()) send(response);
 }

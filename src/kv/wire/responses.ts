@@ -1,4 +1,4 @@
-import { allocateSingleUse, type Gathered, JOINED_PART_BYTES, Parts } from '../../lib/parts.js';
+import { allocateSingleUse, type Gathered, Parts } from '../../lib/parts.js';
 import {
   DELIMITED,
   delimitedSize,
@@ -61,10 +61,13 @@ export function* joinInSteps(parts: readonly Uint8Array[]): Steps<Buffer> {
 
 /** Encodes the body of a PutResponse. */
 export function encodePutBody(prevKv: Buffer | null): Buffer {
-  if (prevKv === null) return EMPTY_BODY;
-  const body = Buffer.allocUnsafe(delimitedSize(prevKv.length));
-  writeDelimited(body, 0, KV_TAG, prevKv);
-  return body;
+  return prevKv === null ? EMPTY_BODY : encodeField(KV_TAG, prevKv);
+}
+
+function encodeField(tag: number, content: Buffer): Buffer {
+  const field = Buffer.allocUnsafe(delimitedSize(content.length));
+  writeDelimited(field, 0, tag, content);
+  return field;
 }
 
 /**
@@ -73,19 +76,14 @@ export function encodePutBody(prevKv: Buffer | null): Buffer {
  */
 export class DeleteRangeBody {
   readonly #prevKvs = new Parts();
-  #writer: WireWriter | null = null;
 
   addPrevKv(kv: Buffer): void {
-    this.#writer ??= new WireWriter();
-    if (this.#writer.content(3, kv).position < JOINED_PART_BYTES) return;
-    this.#prevKvs.add(this.#writer.finish());
-    this.#writer = null;
+    this.#prevKvs.add(encodeField(fieldTag(3, DELIMITED), kv));
   }
 
   finish(deleted: number): Gathered {
     if (deleted === 0) return EMPTY_BODY;
     const count = new WireWriter().int53(2, deleted).finish();
-    if (this.#writer !== null) this.#prevKvs.add(this.#writer.finish());
     return this.#prevKvs.length === 0 ? count : new Parts().add(count).add(this.#prevKvs).finish();
   }
 }

@@ -1,15 +1,18 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { ResponseEncoder } from '../../../src/api/services/handler.js';
+import { CommandKind } from '../../../src/kv/commands.js';
 import { STEP_BYTES } from '../../../src/kv/steps.js';
 import { joinInSteps } from '../../../src/kv/wire/responses.js';
-import { joined, partsOf } from '../../../src/lib/parts.js';
+import { joined, LARGE_PART_BYTES, partsOf } from '../../../src/lib/parts.js';
 import {
+  DeleteRangeRequest,
   RangeRequest_SortOrder as SortOrder,
   RangeResponse,
+  TxnRequest,
 } from '../../../src/rpc/generated/etcdserverpb.js';
 import { startLeader } from '../member/support.js';
-import { Driver } from './support.js';
+import { Driver, rangeOf, txnOf } from './support.js';
 
 test('a range of several MiB returns each key once, and obeys limit and order', async () => {
   const driver = await Driver.start();
@@ -49,6 +52,35 @@ test('builds a large response in steps, and does not copy it again for its heade
   assert.ok(parts.every((part) => partsOf(first).includes(part)));
   assert.ok(joined(first).equals(encoder.encode(result.revision, joined(result.body))));
   assert.ok(joined(second).equals(encoder.encode(2 ** 40, joined(result.body))));
+});
+
+test('the depth of a transaction does not multiply the copies of its response', async (t) => {
+  const driver = await Driver.start();
+  driver.put('large', 'v'.repeat(LARGE_PART_BYTES + 1000));
+  driver.put('small', 'v'.repeat(LARGE_PART_BYTES - 1000));
+  let request = txnOf({
+    success: Array.from({ length: 20 }, (_, place) => ({
+      request: { case: 'requestRange', value: rangeOf({ key: place % 2 ? 'small' : 'large' }) },
+    })),
+  });
+  for (let depth = 0; depth < 20; depth++) {
+    request = txnOf({ success: [{ request: { case: 'requestTxn', value: request } }] });
+  }
+  const encoded = TxnRequest.encode(request);
+  const { mock } = t.mock.method(Buffer, 'concat');
+  const { body } = driver.done(CommandKind.txn, encoded);
+  const copiedBytes = mock.calls.reduce((sum, { result }) => sum + result!.length, 0);
+  assert.ok(body.length > 20 * LARGE_PART_BYTES);
+  assert.ok(copiedBytes < body.length, `${copiedBytes} bytes were copied for ${body.length}`);
+});
+
+test('the previous values of a deletion hold little more memory than their size', async () => {
+  const driver = await Driver.start();
+  for (let i = 0; i < 3000; i++) driver.put(`k${i}`, 'v'.repeat(1000));
+  const request = DeleteRangeRequest.encode({ key: 'k', rangeEnd: 'l', prevKv: true });
+  const { body } = driver.done(CommandKind.deleteRange, request);
+  const heldBytes = partsOf(body).reduce((sum, { buffer }) => sum + buffer.byteLength, 0);
+  assert.ok(heldBytes < 1.1 * body.length, `${heldBytes} bytes are held for ${body.length}`);
 });
 
 test('joins the parts of a large response in steps', () => {

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { MEMBER } from '../../../../src/admission/callers.js';
 import { MAX_UNREAD_NOTICE_BYTES } from '../../../../src/api/services/watch-sender.js';
+import { partsOf } from '../../../../src/lib/parts.js';
 import { TURN_CHANGES } from '../../../../src/member/watches/catch-up.js';
 import { settle } from '../../../support/manual-clock.js';
 import { until } from '../../../support/until.js';
@@ -364,6 +365,20 @@ test('without fragment a large revision is one response, before later events and
     stream.responses().map(({ events }) => events?.length),
     [MANY_KEYS, 1],
   );
+});
+
+test('identical watches share the memory of a large unfragmented response', async (t) => {
+  const { member, open } = await withKeys(MANY_KEYS, 'v'.repeat(100));
+  const sends = [open(), open()].map(({ create, stream }) => {
+    create({ ...ALL_KEYS, prev_kv: true });
+    return t.mock.method(stream, 'send').mock;
+  });
+  member.remove('k', 'l');
+  member.catchUp();
+  await until('both responses are sent', () => sends.every((send) => send.callCount() === 1));
+  const [first, second] = sends.map(({ calls }) => partsOf(calls[0]!.arguments[0]));
+  const ownParts = first!.filter((part) => !second!.includes(part));
+  assert.ok(Buffer.concat(ownParts).length < 100, 'only the header is not shared');
 });
 
 test('builds an unfragmented response when the budget has room for it', async () => {
