@@ -24,7 +24,8 @@ const NO_PASSWORD = { noPassword: true };
 
 /**
  * A valid request for each method. Null stands for a method that needs no permission, or that the
- * member answers here before it has caught up. unit/api/auth/second-check.test.ts covers those.
+ * member answers here before it has caught up. unit/api/auth/second-check.test.ts covers those
+ * that return data.
  */
 const requests = (memberId: bigint): Record<string, object | null> => ({
   'KV/Range': { key: 'secret' },

@@ -128,6 +128,16 @@ test('calls wait while the member has to apply a change of users, and share thei
   assert.equal(await outcome(PUT, withToken('root')), 'request timed out');
 });
 
+test('root can move the leadership away from a leader that cannot apply entries', async () => {
+  const { member, outcome } = calling();
+  const moveLeader = () => outcome('/etcdserverpb.Maintenance/MoveLeader', withToken('root'));
+  member.readOutcome = new MemberError('MEMBER_TIMEOUT', 'the applier is stalled');
+  assert.equal(await moveLeader(), 'ok root');
+  // An entry that it has not applied may have revoked the token.
+  Object.assign(member.auth, { isBehind: true });
+  assert.equal(await moveLeader(), 'request timed out');
+});
+
 test('authorizes each message of a stream, and keeps their order', async () => {
   const { open, member } = calling();
   const late = open(KEEP_ALIVE, withToken('late alice'));
