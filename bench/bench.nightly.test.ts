@@ -8,7 +8,7 @@ import { connectTo, Contestant, startCluster, withClusters } from './contestants
 import { readFigure, renderToolTable, toolMeasurement } from './etcd-tool.js';
 import { measureFullLoad } from './full-load.js';
 import { measureKeys } from './keys.js';
-import { always, median, repeat, send, WORKLOADS } from './load.js';
+import { always, median, repeat, send, storeReadKeys, WORKLOADS } from './load.js';
 import { drawCurves } from './picture.js';
 import { renderResults } from './report.js';
 import { type GatherOptions, gatherRounds, runRounds } from './rounds.js';
@@ -33,7 +33,7 @@ test('a load fails if a request is rejected, or if a reply lacks its value', () 
       const connection = await connectTo(await runner!.cluster.leader());
       await assert.rejects(send(connection, WORKLOADS.range), /status 0/);
       await assert.rejects(send(connection, always('/no/Method', Buffer.of())), /status 12/);
-      await send(connection, WORKLOADS.put);
+      await storeReadKeys(connection);
       await send(connection, WORKLOADS.range);
     },
     (contestant) => startCluster(contestant, 1),

@@ -14,7 +14,7 @@ import {
   sum,
   withClusters,
 } from './contestants.js';
-import { BENCH_PUT, type Load, median, percentile, repeat, send, WORKLOADS } from './load.js';
+import { type Load, median, percentile, repeat, send, storeReadKeys, WORKLOADS } from './load.js';
 
 export interface Timing {
   /** The length of a turn, and of the warm-up before the first one. */
@@ -38,6 +38,12 @@ const SHAPES = { c10m100: [10, 100], c10m10: [10, 10] } as const;
 type Shape = keyof typeof SHAPES;
 
 const PUT_ROW = 'put, random keys c10m100';
+/** The requests per second during the restart of a follower, by the name of the measurement. */
+const RESTARTS = {
+  [`restart of a follower at ${RESTART_RATE} requests/s`]: RESTART_RATE,
+  'restart of a follower at full load': Infinity,
+};
+const NAMES = [PUT_ROW, 'failover', ...Object.keys(RESTARTS), 'memory'];
 
 /**
  * Runs each measurement once. The clusters of all contestants run at the same time and take turns.
@@ -49,14 +55,21 @@ export async function measureFullLoad(
   timing: Timing,
   only: readonly string[],
 ): Promise<void> {
+  const unknown = only.find((one) => !NAMES.some((name) => name.startsWith(one)));
+  if (unknown !== undefined) {
+    throw new Error(`--only ${unknown}: use the beginning of one of ${NAMES.join('; ')}`);
+  }
   const isWanted = (name: string) => only.length === 0 || only.some((one) => name.startsWith(one));
-  const withKey = (measure: (runners: readonly Runner[]) => Promise<unknown>) =>
+  const withKeys = (measure: (runners: readonly Runner[]) => Promise<unknown>) =>
     withClusters(contestants, async (runners) => {
-      for (const { cluster } of runners) await ask(cluster, methods.put, BENCH_PUT);
+      for (const { cluster } of runners) {
+        const connection = await connectTo(await cluster.leader());
+        await storeReadKeys(connection).finally(() => connection.close());
+      }
       await measure(runners);
     });
 
-  await withKey(async (runners) => {
+  await withKeys(async (runners) => {
     await measureIdle(runners, timing);
     if (isWanted(PUT_ROW)) await measurePuts(runners, timing);
     if (!isWanted('failover')) return;
@@ -64,11 +77,9 @@ export async function measureFullLoad(
       contestant.report('leader killed to first acknowledged write, ms', median(times));
     }
   });
-  for (const perSecond of [RESTART_RATE, Infinity]) {
-    const load = perSecond === Infinity ? 'full load' : `${perSecond} requests/s`;
-    const row = `restart of a follower at ${load}`;
+  for (const [row, perSecond] of Object.entries(RESTARTS)) {
     if (!isWanted(row)) continue;
-    await withKey(async (runners) => {
+    await withKeys(async (runners) => {
       for (const { contestant, cluster } of runners) {
         const { ms, missedPuts } = await restartFollower(cluster, perSecond);
         contestant.report(`${row}, ms`, ms);
@@ -76,7 +87,7 @@ export async function measureFullLoad(
       }
     });
   }
-  if (isWanted('memory')) await withKey(measureMemory);
+  if (isWanted('memory')) await withKeys(measureMemory);
 }
 
 async function ask(cluster: Cluster, method: typeof methods.put, fields = {}): Promise<Decoded> {
@@ -100,13 +111,12 @@ async function run(
     send(connections[index % count]!, WORKLOADS[name]),
   );
   for (const connection of connections) connection.close();
-  assert.equal((await revision()) - before, name.startsWith('put') ? load.latencies.length : 0);
+  assert.equal((await revision()) - before, name === 'put' ? load.latencies.length : 0);
   return load;
 }
 
 async function measurePuts(runners: readonly Runner[], { turns, turnMs }: Timing): Promise<void> {
-  const runFor = (cluster: Cluster, ms: number) =>
-    run(cluster, 'put, random keys', 'c10m100', { ms });
+  const runFor = (cluster: Cluster, ms: number) => run(cluster, 'put', 'c10m100', { ms });
   const results = await inTurns(runners, turns, async (cluster, turn) => {
     await runFor(cluster, turn === 0 ? 2 * turnMs : turnMs / 4);
     const before = cpuMs(cluster);
@@ -145,7 +155,7 @@ async function measureMemory(runners: readonly Runner[]): Promise<void> {
   for (const { contestant, cluster } of runners) {
     const leader = await cluster.leader();
     await run(cluster, 'range', 'c10m10', { calls: 120_000 });
-    await run(cluster, 'put, random keys', 'c10m10', { calls: 122_000 });
+    await run(cluster, 'put', 'c10m10', { calls: 122_000 });
     contestant.report('memory of the leader after the load, MiB', residentMebibytes(leader));
     await sleep(REST_MS);
     contestant.report('memory of the leader a minute later, MiB', residentMebibytes(leader));
@@ -192,7 +202,7 @@ async function restartFollower(cluster: Cluster, perSecond: number) {
     const connection = connections[index % connections.length]!;
     while (!isOver) {
       const pause = sleep(pairMs);
-      await send(connection, WORKLOADS['put, random keys']);
+      await send(connection, WORKLOADS.put);
       puts++;
       await send(connection, WORKLOADS.range);
       await pause;

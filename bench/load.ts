@@ -14,25 +14,35 @@ export interface Workload {
   readonly expected?: Buffer;
 }
 
-/** Random keys are uniformly distributed over this many. */
+/** Puts are uniformly distributed over this many keys. */
 const KEYS = 1_000_000;
-export const BENCH_PUT = { key: 'key-00000001', value: randomBytes(256) };
+/** Gets are uniformly distributed over this many keys, which `storeReadKeys` writes. */
+const READ_KEYS = 1000;
+const value = randomBytes(256);
 
 export function always(path: string, request: Uint8Array, expected?: Buffer): Workload {
   const frame = framed(request);
   return { path, next: () => frame, ...(expected && { expected }) };
 }
 
-function putOnRandomKey(): Buffer {
-  const key = `key-${String(randomInt(KEYS)).padStart(8, '0')}`;
-  return framed(Put.request.encode({ ...BENCH_PUT, key }));
-}
+const keyOf = (number: number) => `key-${String(number).padStart(8, '0')}`;
+const putOf = (number: number) => Put.request.encode({ key: keyOf(number), value });
 
 export const WORKLOADS = {
-  range: always(Range.path, Range.request.encode({ key: BENCH_PUT.key }), BENCH_PUT.value),
-  put: always(Put.path, Put.request.encode(BENCH_PUT)),
-  'put, random keys': { path: Put.path, next: putOnRandomKey },
+  range: {
+    path: Range.path,
+    next: () => framed(Range.request.encode({ key: keyOf(randomInt(READ_KEYS)) })),
+    expected: value,
+  },
+  put: { path: Put.path, next: () => framed(putOf(randomInt(KEYS))) },
 } satisfies Record<string, Workload>;
+
+export async function storeReadKeys(connection: GrpcConnection): Promise<void> {
+  let next = 0;
+  await repeat({ concurrency: 10, calls: READ_KEYS }, () =>
+    send(connection, always(Put.path, putOf(next++))),
+  );
+}
 
 /** Sends one request. Rejects if the reply is wrong, because the speed of errors is meaningless. */
 export async function send(
