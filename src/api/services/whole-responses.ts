@@ -20,9 +20,9 @@ export interface WholeResponse {
 
 /**
  * Builds the responses for watches without the `fragment` option. Such a watch must receive all
- * events of a revision in one response, but the member delivers a large revision in parts. Identical
- * watches share those parts. To limit memory, the responses are sent one at a time, and no faster
- * than clients read them.
+ * events of a revision in one response, but the member delivers a large revision in parts.
+ * Identical watches share those parts. To limit memory, the responses are sent one at a time, and
+ * no faster than clients read them.
  */
 export class WholeResponses {
   readonly #queue = new Denque<WholeResponse>();
