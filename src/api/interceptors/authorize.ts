@@ -116,10 +116,8 @@ export class Authorizer {
     // apply entries.
     const isDiagnostic = method.local && access !== 'ROOT';
     // The state machine does not know tokens, so it would execute an administrative command whose
-    // token was revoked without this member's knowledge. Only the leader executes MoveLeader, which
-    // must also work if the leader is slow to apply entries.
-    const isCommand = access === 'ROOT' && !method.local && method.name !== 'MoveLeader';
-    const mustConfirmToken = isCommand && readToken(call) !== undefined;
+    // token was revoked without this member's knowledge.
+    const mustConfirmToken = access === 'ROOT' && !method.local && readToken(call) !== undefined;
     if (isDiagnostic || !(mustConfirmToken || this.member.auth.isBehind)) {
       return this.#decide(access, call, known, waiting);
     }

@@ -128,13 +128,12 @@ test('calls wait while the member has to apply a change of users, and share thei
   assert.equal(await outcome(PUT, withToken('root')), 'request timed out');
 });
 
-test('root can move the leadership away from a leader that cannot apply entries', async () => {
+// A follower that has missed a change of the users can become the leader while it verifies a token.
+test('MoveLeader waits until the member has confirmed that its users are current', async () => {
   const { member, outcome } = calling();
   const moveLeader = () => outcome('/etcdserverpb.Maintenance/MoveLeader', withToken('root'));
-  member.readOutcome = new MemberError('MEMBER_TIMEOUT', 'the applier is stalled');
   assert.equal(await moveLeader(), 'ok root');
-  // An entry that it has not applied may have revoked the token.
-  Object.assign(member.auth, { isBehind: true });
+  member.readOutcome = new MemberError('MEMBER_TIMEOUT', 'no majority answers');
   assert.equal(await moveLeader(), 'request timed out');
 });
 
