@@ -210,7 +210,8 @@ export class WatchSender {
     if (transfer.bytes > maxBytes) {
       watch.cancel(
         `etcdserver: the events of revision ${revision} are larger than ` +
-          `${maxBytes} bytes; create the watch with the fragment option`,
+          `${maxBytes} bytes; create the watch with the fragment option, ` +
+          'or raise --max-response-bytes, which helps up to 128 MiB',
       );
     } else if (!isPartial) {
       this.#sendWhole(transfer, revision);

@@ -472,7 +472,7 @@ test('cancels a watch without fragment if a revision is too large for one respon
   member.catchUp();
   assert.match(
     stream.lines().join(),
-    /^0 canceled .*revision 15 .*watch with the fragment option\) @15$/,
+    /^0 canceled .*revision 15 .*watch with the fragment option, or raise --max-response-bytes.* @15$/,
   );
 });
 
