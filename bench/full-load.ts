@@ -57,7 +57,7 @@ export async function measureFullLoad(
 ): Promise<void> {
   const unknown = only.find((one) => !NAMES.some((name) => name.startsWith(one)));
   if (unknown !== undefined) {
-    throw new Error(`--only ${unknown}: use the beginning of one of ${NAMES.join('; ')}`);
+    throw new Error(`--only ${unknown}: use put, memory, failover or restart`);
   }
   const isWanted = (name: string) => only.length === 0 || only.some((one) => name.startsWith(one));
   const withKeys = (measure: (runners: readonly Runner[]) => Promise<unknown>) =>
