@@ -30,9 +30,11 @@ export function unary<Request>(
     const request = method.request.decode(bytes);
     // If the deadline passed while the request was queued, the request must not be executed.
     if (context.remainingMs <= 0) throw new StatusError(DEADLINE_PASSED);
-    const response = await handle(request, context, bytes.length);
-    if (method.readOnly) await context.reauthorize?.();
-    return response;
+    // An `await` here would keep the request in memory for as long as the call waits.
+    return handle(request, context, bytes.length).then(async (response) => {
+      if (method.readOnly) await context.reauthorize?.();
+      return response;
+    });
   };
   const handler: UnaryHandler = (bytes, context, reply) => {
     respond(bytes, context).then(
