@@ -125,6 +125,9 @@ export const INVALID_AUTH_TOKEN = {
   code: Status.UNAUTHENTICATED,
   message: EtcdError.invalidAuthToken,
 };
+export const TOKEN_FORGOTTEN = unavailable(
+  'raftkv: this member has just started and does not know the token; log in again',
+);
 export const REPLY_DISCARDED = {
   ...unknown(
     'raftkv: the request was executed, but its response is larger than the ' +

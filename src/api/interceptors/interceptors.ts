@@ -20,9 +20,11 @@ import { EtcdError } from '../../rpc/status.js';
 import { MalformedMessageError } from '../../rpc/wire.js';
 import {
   CONTEXT_CANCELED,
+  INVALID_AUTH_TOKEN,
   NO_LEADER,
   NOT_FOR_LEARNERS,
   SERVER_STOPPED,
+  TOKEN_FORGOTTEN,
   toStatus,
 } from '../errors.js';
 import type { Audit } from './audit.js';
@@ -46,6 +48,8 @@ const CLIENT_API_VERSION = 'client-api-version';
  */
 const MAX_VERSIONS = 100;
 const VERSION = /^[\w.+-]{1,32}$/;
+/** For this long after a start, a client may send a token that it got just before the stop. */
+const FORGOTTEN_TOKENS_MS = 30_000;
 
 export interface InterceptorParts extends SlowRequestsParts {
   readonly member: MemberApi;
@@ -69,6 +73,7 @@ export class Interceptors {
   readonly #leader: LeaderMonitor;
   readonly #slowRequests: SlowRequests;
   readonly #log: LimitedLog;
+  readonly #startedAt: number;
   /** For each open stream, the function that ends it. */
   readonly #aborts = new Set<(status: CallStatus) => void>();
 
@@ -76,6 +81,7 @@ export class Interceptors {
     this.#leader = new LeaderMonitor(parts.member, parts.clock);
     this.#slowRequests = new SlowRequests(parts);
     this.#log = new LimitedLog(parts.logger);
+    this.#startedAt = parts.clock.now();
     // End all streams after a backup has been restored, so that clients are disconnected just as
     // they are by a restore in etcd. Cancelling the watches would not be enough: clients such as
     // Patroni ignore a cancelled watch, and do not re-read their keys until they are disconnected.
@@ -206,12 +212,29 @@ export class Interceptors {
       if (call.metadata(HAS_LEADER) === 'true') {
         stopMonitoring = this.#leader.add(() => abort(NO_LEADER));
       }
+      const deliver = (message: Buffer): void => {
+        if (this.#mustLogInAgain(call)) abort(TOKEN_FORGOTTEN);
+        else listener.onMessage(message);
+      };
       return {
-        onMessage: (message) => messages.pass(message.length, () => listener.onMessage(message)),
+        onMessage: (message) => messages.pass(message.length, () => deliver(message)),
         onEnd: () => messages.pass(0, () => listener.onEnd()),
         onCancel,
       };
     };
+  }
+
+  /**
+   * A member forgets the simple tokens when it restarts, which can happen between a login and the
+   * stream that follows it. etcd's Go client never retries a denied watch, but it logs in again if
+   * the stream ends.
+   */
+  #mustLogInAgain(call: CallContext): boolean {
+    return (
+      call.denial === INVALID_AUTH_TOKEN &&
+      call.metadata(CLIENT_API_VERSION) !== undefined &&
+      this.parts.clock.now() - this.#startedAt < FORGOTTEN_TOKENS_MS
+    );
   }
 
   #logExceeded({ path }: Method, { peerAddress }: CallContext, reason: string): void {

@@ -167,6 +167,20 @@ test('a watch stream stays open when a watch is denied', () => {
   assert.equal(client.ended, undefined);
 });
 
+test("a member that has just started makes etcd's Go client log in again for a watch", () => {
+  const { open, clock } = calling();
+  const watchWith = (token: string) => {
+    const watch = open(WATCH, new TestCall({ metadata: { token, 'client-api-version': '3.7' } }));
+    watch.send('a');
+    return [...watch.heard, watch.client.ended?.code];
+  };
+  assert.deepEqual(watchWith('void'), ['cancel', Status.UNAVAILABLE]);
+  assert.deepEqual(watchWith('alice'), ['a by alice', undefined]);
+  // A client with a fixed token must get its error in the end.
+  clock.tick(30_000);
+  assert.deepEqual(watchWith('void'), ['a by null (invalid auth token)', undefined]);
+});
+
 test('charges messages while their token is verified, and reports valid credentials', async () => {
   const { outcome, open } = calling();
   let [bytes, authenticated] = [0, 0];

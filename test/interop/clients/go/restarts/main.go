@@ -43,6 +43,9 @@ func main() {
 		watches = append(watches, connect(endpoint).Watch(needsLeader, key, start))
 		watches = append(watches, connect(os.Args[1:]...).Watch(needsLeader, key, start))
 	}
+	for place, events := range watches {
+		watches[place] = buffered(events)
+	}
 	running, stop := context.WithCancel(background)
 	go func() {
 		must(io.Copy(io.Discard, os.Stdin))
@@ -72,6 +75,18 @@ func main() {
 		}
 	}
 	fmt.Println(string(must(json.Marshal(map[string]any{"calls": calls, "failures": failures}))))
+}
+
+// buffered reads the responses at once, because the client drops an error that is not read soon.
+func buffered(events clientv3.WatchChan) clientv3.WatchChan {
+	responses := make(chan clientv3.WatchResponse, 100_000)
+	go func() {
+		defer close(responses)
+		for response := range events {
+			responses <- response
+		}
+	}()
+	return responses
 }
 
 // readAll expects one event for each version of the key, up to last.
