@@ -80,7 +80,9 @@ test('the previous values of a deletion hold little more memory than their size'
   const request = DeleteRangeRequest.encode({ key: 'k', rangeEnd: 'l', prevKv: true });
   const { body } = driver.done(CommandKind.deleteRange, request);
   const heldBytes = partsOf(body).reduce((sum, { buffer }) => sum + buffer.byteLength, 0);
-  assert.ok(heldBytes < 1.02 * body.length, `${heldBytes} bytes are held for ${body.length}`);
+  // The first and the last part can be views of Node's pool, whose size depends on its version.
+  const allowedBytes = body.length + 2 * Buffer.poolSize;
+  assert.ok(heldBytes <= allowedBytes, `${heldBytes} bytes are held for ${body.length}`);
 });
 
 test('joins the parts of a large response in steps', () => {
