@@ -372,6 +372,14 @@ export class MemberProcess {
     }
   }
 
+  /** Resolves when the member itself has noticed that it has no leader, which takes a timeout. */
+  hasNoLeader(): Promise<void> {
+    return this.until('has no leader', async () => {
+      const { leader = 0n } = await this.call(methods.status);
+      return leader === 0n;
+    });
+  }
+
   /** Resolves when its output contains `expected`. */
   logs(expected: RegExp): Promise<void> {
     return this.until(`logs ${String(expected)}`, () => expected.test(this.log));

@@ -161,12 +161,7 @@ scenario(
     const formerRevision = await put(learner, 'old/1');
     assert.equal(await countAt(otherLearner, 'old/'), 1n);
     for (const voter of voters) voter.pause();
-    for (const survivor of [learner, otherLearner]) {
-      await survivor.until('has no leader', async () => {
-        const { leader = 0n } = await callOnce(survivor.clientPort, methods.status, {});
-        return leader === 0n;
-      });
-    }
+    for (const survivor of [learner, otherLearner]) await survivor.hasNoLeader();
 
     const repairAt = (replica: Replica) => commandAt(replica, 'repair --yes');
     const outcomes = await Promise.all([learner, otherLearner].map(repairAt));

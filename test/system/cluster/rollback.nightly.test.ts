@@ -228,6 +228,8 @@ scenario(
     await restart(replicas, [a, b]);
     await write(witness, 'kept', 30);
     await rollBack([a, b]);
+    // If the witness was the leader, it must have stepped down.
+    await witness.hasNoLeader();
     for (const replica of [a, b]) replicas.start(replica);
     for (const replica of [a, b]) await replica.logs(/are superseded .* are kept until/);
     assert.equal([a, b].some(hasSetAside), false);
@@ -333,9 +335,8 @@ scenario(
     assert.match((await commandAt(clone, 'status')).stderr, /does not list it/);
 
     await lost.kill();
-    await survivor.until('has no leader', async () => {
-      return (await commandAt(survivor, 'status')).stdout.includes('without a leader');
-    });
+    await survivor.hasNoLeader();
+    assert.match((await commandAt(survivor, 'status')).stdout, /without a leader/);
     replicas.start(removed);
     await removed.logs(/cannot reach a majority of voters/);
     assert.match(
