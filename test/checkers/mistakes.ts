@@ -146,8 +146,9 @@ export const MISTAKES: Record<string, Mistake> = {
       const seconds = (Date.now() - (globalThis.leakingSince ?? Date.now())) / 1000;
       globalThis.leaked ??= [];
       if (seconds > 0) globalThis.leaking ??= setInterval(() => {
-        leaked.push(Buffer.alloc(3 * 2 ** 20, 1));
-        fs.ftruncateSync(fs.openSync(directory + '/leak' + leaked.length, 'w'), 3 * 2 ** 20);
+        globalThis.leaked.push(Buffer.alloc(3 * 2 ** 20, 1));
+        const file = directory + '/leak' + globalThis.leaked.length;
+        fs.ftruncateSync(fs.openSync(file, 'w'), 3 * 2 ** 20);
       }, 400);
       setTimeout(() => $&, ${IS_UPDATE} ? Math.min(seconds, 60) ** 3 / 35 : 0)`,
     command: SOAK,
