@@ -100,9 +100,12 @@ async function boot(machines: readonly Machine[]): Promise<void> {
 }
 
 async function assertPrivateAddresses(asked: Machine): Promise<void> {
+  // A member can become ready before its next survey shows that it has a new address.
+  await asked.until('advertises its private address', () => {
+    const advertised = [...asked.log.matchAll(/"peerURLs":\["(.*?)"\],"msg":"advertising/g)];
+    return advertised.at(-1)?.[1] === `http://${asked.vpn}:2380`;
+  });
   await asked.ready();
-  const advertised = [...asked.log.matchAll(/"peerURLs":\["(.*?)"\],"msg":"advertising/g)];
-  assert.equal(advertised.at(-1)?.[1], `http://${asked.vpn}:2380`);
   assert.doesNotMatch(await asked.says('member list', /m3/), /10\.0\.0\./);
 }
 
