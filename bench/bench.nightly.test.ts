@@ -69,6 +69,17 @@ test('rounds on a busy host are left out, unless no round was quiet', async () =
   ]);
 });
 
+test('each contestant keeps its own values if the order changes between rounds', async () => {
+  const [a, b] = [raftkv('a'), raftkv('b')];
+  const inTurn = [a, b];
+  const runRound = async () => {
+    for (const contestant of inTurn.reverse()) contestant.report('row', contestant === a ? 1 : 2);
+  };
+  await runRounds(2, inTurn, runRound, () => [0, 0]);
+  assert.deepEqual(a.rows.get('row'), [1, 1]);
+  assert.deepEqual(b.rows.get('row'), [2, 2]);
+});
+
 /** Each round reports the share of the CPU time that the host has withheld from it. */
 async function gather(withheldPercents: number[], options: Partial<GatherOptions>) {
   const contestants = [raftkv('a'), raftkv('b')];

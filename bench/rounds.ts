@@ -65,13 +65,15 @@ export async function runRounds(
   measure: (round: number) => Promise<void>,
   readTicks = readCoreTicks,
 ): Promise<string> {
+  // The tables of a round are matched by their places, and `measure` may reorder `results`.
+  const inOrder = [...results];
   const rounds = [];
   for (let round = 0; round < count; round++) {
     const title = `round ${round + 1} of ${count}`;
-    rounds.push(await runRound(title, results, () => measure(round), readTicks));
+    rounds.push(await runRound(title, inOrder, () => measure(round), readTicks));
   }
   const kept = quietOrAll(rounds);
-  fill(results, kept);
+  fill(inOrder, kept);
   const kind = rounds.some(isQuiet) ? 'round(s)' : 'BUSY round(s)';
   const withheld = rounds.map((round) => round.withheld).join(', ');
   return `Medians of ${kept.length} ${kind}. CPU time withheld: ${withheld}.`;
