@@ -106,7 +106,9 @@ async function assertPrivateAddresses(asked: Machine): Promise<void> {
     return advertised.at(-1)?.[1] === `http://${asked.vpn}:2380`;
   });
   await asked.ready();
-  assert.doesNotMatch(await asked.says('member list', /m3/), /10\.0\.0\./);
+  // Another replica can still be listed with its public client URL, until its own next survey.
+  const threePrivateMembers = /^(\w+, started, m\d(, http:\/\/10\.8\.[\d.:]+){2}, false\n){3}$/;
+  await asked.says('member list', threePrivateMembers);
 }
 
 scenario('a replica keeps its address while the VPN is down', async (machines) => {
