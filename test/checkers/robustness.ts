@@ -76,6 +76,7 @@ async function runSuite(testbed: Testbed, program: string[], faults: string[]): 
     await progress();
   }
   suite.writeInput('\n');
-  if ((await suite.ended) !== 0) throw new Error(suite.output);
+  const ending = await suite.ended;
+  if (ending !== 0) throw new Error(`the suite ended with ${ending}\n${suite.output}`);
   console.log(`  ${suite.stdout.trim()}`);
 }

@@ -45,7 +45,7 @@ var workloads = map[string]workload{
 var (
 	addresses = flag.String("endpoints", "", "client addresses of the members, with commas")
 	name      = flag.String("traffic", "", "name of the workload")
-	folder    = flag.String("folder", "", "where to save a history that is not valid")
+	folder    = flag.String("folder", "", "where to save the history")
 
 	ctx    = context.Background()
 	logger = must(zap.NewProduction(
@@ -60,10 +60,11 @@ func main() {
 	load, endpoints := workloads[*name], strings.Split(*addresses, ",")
 	reports := record(load, endpoints)
 	hashError := compareHashes(endpoints)
+	// Save the history first, because the validation may be killed for lack of memory.
+	saved := must(report.NewTestReport(logger, filepath.Join(*folder, "clients"), nil, nil))
+	saved.SetClientReports(reports)
+	check(saved.SaveEtcdData())
 	if err := judge(load, reports); err != nil {
-		saved := must(report.NewTestReport(logger, filepath.Join(*folder, "clients"), nil, nil))
-		saved.SetClientReports(reports)
-		check(saved.SaveEtcdData())
 		log.Fatal("VIOLATED ", err)
 	}
 	check(hashError)

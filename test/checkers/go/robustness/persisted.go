@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -80,8 +81,8 @@ type observations struct {
 func rebuildLog(reports []report.ClientReport) ([]model.EtcdRequest, []report.ClientReport, error) {
 	seen := observe(reports)
 	persisted := seen.grants
-	// The changes that only watches have reported.
-	unclaimed := map[model.Event]bool{}
+	// The changes that only watches have reported, with the first revision of each.
+	unclaimed := map[model.Event]int64{}
 	var deletions []model.EtcdOperation
 	for revision := int64(2); revision <= seen.lastRevision; revision++ {
 		request, isKnown := seen.acknowledged[revision]
@@ -91,7 +92,7 @@ func rebuildLog(reports []report.ClientReport) ([]model.EtcdRequest, []report.Cl
 				return nil, nil, err
 			}
 			for _, event := range seen.events[revision] {
-				unclaimed[event] = true
+				unclaimed[event] = cmp.Or(unclaimed[event], revision)
 			}
 			if !slices.ContainsFunc(seen.events[revision], isPut) {
 				deletions = append(deletions, request.Txn.OperationsOnSuccess...)
@@ -103,6 +104,7 @@ func rebuildLog(reports []report.ClientReport) ([]model.EtcdRequest, []report.Cl
 		reports[i].KeyValue = slices.DeleteFunc(slices.Clone(reports[i].KeyValue),
 			func(operation porcupine.Operation) bool { return hadNoEffect(operation, unclaimed) })
 	}
+	reports = delayCalls(reports, unclaimed)
 	// If only one request deletes a key, the suite concludes that this request caused the deletion.
 	// The cause may be a revoked lease, however. A request that deletes the key twice prevents that
 	// conclusion. It begins after the history has ended, so it cannot excuse any response.
@@ -135,7 +137,7 @@ func observe(reports []report.ClientReport) *observations {
 }
 
 func (o *observations) addOperation(operation porcupine.Operation) {
-	request, response := operation.Input.(model.EtcdRequest), responseOf(operation)
+	request, response := requestOf(operation), responseOf(operation)
 	o.lastRevision = max(o.lastRevision, response.Revision)
 	o.lastTime = max(o.lastTime, operation.Return)
 	o.lastClient = max(o.lastClient, operation.ClientId)
@@ -191,19 +193,29 @@ func (o *observations) explain(revision int64) (model.EtcdRequest, error) {
 
 // hadNoEffect reports whether a request failed and left no trace. Each failed request that remains
 // can double the work of the validation. Removing one can only make the validation stricter.
-func hadNoEffect(operation porcupine.Operation, unclaimed map[model.Event]bool) bool {
-	request, failure := operation.Input.(model.EtcdRequest), responseOf(operation).Error
+func hadNoEffect(operation porcupine.Operation, unclaimed map[model.Event]int64) bool {
+	request, failure := requestOf(operation), responseOf(operation).Error
 	if failure == "" {
 		return false
 	}
 	if request.Type != model.Txn {
 		return request.Type == model.LeaseGrant || failure == rpctypes.ErrLeaseNotFound.Error()
 	}
-	traces := eventsOf(request.Txn, model.PutOperation)
+	return firstTrace(request.Txn, unclaimed) == 0
+}
+
+// firstTrace returns the first revision that a failed transaction can have caused, or 0.
+func firstTrace(request *model.TxnRequest, unclaimed map[model.Event]int64) (first int64) {
+	traces := eventsOf(request, model.PutOperation)
 	if traces == nil {
-		traces = eventsOf(request.Txn, model.DeleteOperation)
+		traces = eventsOf(request, model.DeleteOperation)
 	}
-	return !slices.ContainsFunc(traces, func(event model.Event) bool { return unclaimed[event] })
+	for _, event := range traces {
+		if revision, ok := unclaimed[event]; ok {
+			first = min(revision, cmp.Or(first, revision))
+		}
+	}
+	return first
 }
 
 func changedKeys(request *model.TxnRequest, response *model.TxnResponse) bool {
@@ -238,6 +250,10 @@ func transaction(steps []model.EtcdOperation) model.EtcdRequest {
 }
 
 func isPut(event model.Event) bool { return event.Type == model.PutOperation }
+
+func requestOf(operation porcupine.Operation) model.EtcdRequest {
+	return operation.Input.(model.EtcdRequest)
+}
 
 func responseOf(operation porcupine.Operation) model.MaybeEtcdResponse {
 	return operation.Output.(model.MaybeEtcdResponse)
