@@ -11,7 +11,8 @@ import {
 } from './harness.js';
 
 const KEYS_PER_TXN = 1000;
-const HEAP = '--max-old-space-size=32';
+/** The heap for which a member computes its limits in the smallest container that it accepts. */
+const HEAP = '--max-old-space-size=64';
 const NO_SPACE = 'etcdserver: mvcc: database space exceeded';
 
 test(
