@@ -11,8 +11,7 @@ import {
 } from './harness.js';
 
 const KEYS_PER_TXN = 1000;
-/** The heap for which a member computes its limits in the smallest container that it accepts. */
-const HEAP = '--max-old-space-size=64';
+const HEAP = '--max-old-space-size=32';
 const NO_SPACE = 'etcdserver: mvcc: database space exceeded';
 
 test(
