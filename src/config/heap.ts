@@ -22,6 +22,8 @@ const CLIENT_MEMORY_PART = 0.25;
 const CONNECTIONS_PER_MIB = 16;
 /** The part of the old generation that raftkv itself needs, before it holds any data. */
 const PROGRAM_MIB = 16;
+/** V8 can run out of memory before the old generation is full, so keys do not get this part. */
+const HEAP_RESERVE_MIB = 4;
 /**
  * The default of `--max-semi-space-size` in Node.js 20 and 22. Node.js 24 has a larger default, but
  * the difference is small compared with the default heap size of that version.
@@ -58,8 +60,9 @@ export function heapLimits(containerBytes = containerLimit(), heapMib = oldGener
   const containerMib = Math.max(containerBytes, MIN_CONTAINER_BYTES) / MIB;
   const restMib = containerMib - OUTSIDE_HEAP_MIB;
   const mib = Math.min(heapMib, Math.max(HEAP_PART * restMib, LEAST_HEAP_PART * containerMib));
+  const dataMib = Math.min(mib, heapMib - HEAP_RESERVE_MIB) - PROGRAM_MIB;
   return {
-    keyBytes: Math.floor(KEY_MEMORY_PART * (mib - PROGRAM_MIB) * MIB),
+    keyBytes: Math.floor(KEY_MEMORY_PART * dataMib * MIB),
     clientBytes: Math.floor(CLIENT_MEMORY_PART * mib * MIB),
     replyBytes: Math.floor(REPLY_PART * (Math.min(containerMib * MIB, totalmem()) - IDLE_BYTES)),
     connections: Math.floor(CONNECTIONS_PER_MIB * mib),

@@ -162,6 +162,13 @@ test('the limits of memory follow a small container, and otherwise the heap', ()
   assert.deepEqual(heapLimits(64 * MIB, heapMib), small);
 });
 
+test("the limit for keys leaves a reserve in V8's heap, but not in a container's share of it", () => {
+  const keyMib = (containerBytes: number, heapMib: number) =>
+    (heapLimits(containerBytes, heapMib).keyBytes / 2 ** 20).toFixed(1);
+  assert.equal(keyMib(Infinity, 64), '17.6');
+  assert.equal(keyMib(MIN_CONTAINER_BYTES, 128), '19.2');
+});
+
 test('each option in bytes takes the units of Kubernetes, with or without a B', () => {
   const sizes = Object.values(options).filter(({ flag }) => flag.endsWith('-bytes'));
   assert.ok(sizes.length > 1);
