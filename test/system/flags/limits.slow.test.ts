@@ -152,7 +152,10 @@ test('--max-learners limits the number of learners', options, async () => {
   assert.match((await add(3)).stderr, /too many learner members in cluster/);
 });
 
-/** Keeps objects alive for a while, as requests do, and prints the size of a semi-space in MiB. */
+/**
+ * Keeps objects alive for a while, as requests do, and prints the size of a semi-space in MiB. A
+ * full semi-space is not measured, because V8 can let it overflow until the next collection.
+ */
 const GROW_YOUNG_GENERATION = `
 console.error('preloaded');
 process.on('SIGUSR2', async () => {
@@ -161,7 +164,8 @@ process.on('SIGUSR2', async () => {
   for (let turn = 0; turn < 1000; turn++) {
     kept[turn % 100] = Array.from({ length: 10_000 }, () => ({ turn }));
     const space = require('node:v8').getHeapSpaceStatistics().find((s) => s.space_name === 'new_space');
-    largest = Math.max(largest, space.space_used_size + space.space_available_size);
+    const hasRoom = space.space_available_size > 2 ** 20;
+    if (hasRoom) largest = Math.max(largest, space.space_used_size + space.space_available_size);
     await new Promise(setImmediate);
   }
   console.error('semi-space of ' + Math.round(largest / 2 ** 20) + ' MiB');
