@@ -105,7 +105,8 @@ export class Release {
     await Promise.all(old.map((pod) => pod.kill()));
     const names = (prefix: string) => numbers.map((number) => `${prefix}-${number}`).join(' ');
     await this.run(`kubectl delete persistentvolumeclaim --wait=false ${names('data-raftkv')}`);
-    await this.run(`kubectl delete pod ${names('raftkv')}`);
+    // kubectl can wait forever if a new pod takes the name of a deleted one.
+    await this.run(`kubectl delete pod --wait=false ${names('raftkv')}`);
     await eventually(() => assert.ok(numbers.every((number) => !old.includes(this.pod(number)))));
   }
 }
