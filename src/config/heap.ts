@@ -6,7 +6,8 @@ import { ConfigError } from './errors.js';
 const MIB = 2 ** 20;
 
 /**
- * The memory limit for keys and leases, as a fraction of (V8's old generation - PROGRAM_MIB).
+ * The memory limit for keys and leases, as a fraction of (V8's old generation - HEAP_RESERVE_MIB -
+ * PROGRAM_MIB).
  *
  * The remaining memory is needed as headroom for two reasons: deleting all keys in one request
  * doubles the memory that they need, and a snapshot is loaded while the old keys are still in
