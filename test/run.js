@@ -42,6 +42,7 @@ const LONG_TIMEOUT_MS = 3_600_000;
 /** Tests with these words in their paths start first, so that none runs alone at the end. */
 const LONGEST = [
   'rollback',
+  'partitions',
   'failing-start',
   'reconnections',
   'power-failure',

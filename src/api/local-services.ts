@@ -13,7 +13,7 @@ import {
 import { ReceiveLimit } from '../rpc/receive-limit.js';
 import { Status } from '../rpc/status.js';
 import { StatusError } from './errors.js';
-import { HAS_LEADER } from './interceptors/interceptors.js';
+import { HAS_LEADER } from './interceptors/leader-monitor.js';
 
 /**
  * Gives in-process callers (embedded nodes, and the member's Lock and Election services) access to

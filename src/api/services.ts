@@ -10,6 +10,7 @@ import { SimpleTokens, type TokenScheme } from './auth/simple-tokens.js';
 import { Audit, type AuditOptions } from './interceptors/audit.js';
 import { Authorizer } from './interceptors/authorize.js';
 import { type ClientRequests, Interceptors } from './interceptors/interceptors.js';
+import { LeaderMonitor } from './interceptors/leader-monitor.js';
 import type { Tracing } from './interceptors/tracing.js';
 import { LocalServices } from './local-services.js';
 import { authService } from './services/auth.js';
@@ -108,6 +109,7 @@ export function clientServices(
   );
   const local = new LocalServices(keySpace, maxRequestBytes, logger);
   const passwords = new Passwords(member, logger, passwordCost);
+  const leaderMonitor = new LeaderMonitor(member.consensus, clock);
   const services = mergeTables(
     keySpace,
     ...recipeServices({ member, services: local, clock, logger }, encoder),
@@ -116,13 +118,14 @@ export function clientServices(
     clusterStatusService(member, logger),
     repairService(member, logger, passwords),
     restoreService(member, logger, unixSeconds),
-    authService(member, encoder, logger, passwords, tokens),
+    authService(member, encoder, logger, passwords, tokens, leaderMonitor),
     health.table,
   );
   const audit = auditOptions ? new Audit(auditOptions, clock, member.auth) : null;
   const interceptors = new Interceptors({
     member,
-    authorizer: new Authorizer(member, tokens, usesCertificates, logger),
+    authorizer: new Authorizer(member, tokens, usesCertificates, leaderMonitor, logger),
+    leaderMonitor,
     audit,
     tracing: tracing ?? null,
     slowRequestMs,

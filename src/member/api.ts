@@ -4,7 +4,7 @@ import type { Backup } from '../backup/format/writer.js';
 import type { MemberRecord } from '../kv/members.js';
 import type { RangePart } from '../kv/range.js';
 import type { KvResult } from '../kv/results.js';
-import type { Configuration } from '../raft/messages.js';
+import type { RaftStatus } from '../raft/status.js';
 import type { RangeRequest, TxnRequest } from '../rpc/generated/etcdserverpb.js';
 import type { MemberAuth } from './auth.js';
 import type {
@@ -65,11 +65,8 @@ export interface MemberApi {
   readonly scheduler: TurnScheduler;
   readonly admission: Pick<Admission, 'refusesUnread'>;
   readonly status: StatusReporter['status'];
-  /**
-   * The latest Raft configuration in the log, which determines the voters. It may differ from the
-   * applied member list.
-   */
-  readonly consensus: { readonly configuration: Configuration };
+  /** Its `configuration` determines the voters, and may differ from the applied member list. */
+  readonly consensus: Pick<RaftStatus, 'configuration' | 'isInOutage' | 'msUntilOutage'>;
   /**
    * Whether this member is the leader and its state is recent. The state is recent if the member
    * has applied every entry that was committed an election timeout ago or earlier, and also every

@@ -59,6 +59,11 @@ export class Raft {
    */
   leaderId: MemberId | null = null;
   /**
+   * The time (in ms, from `ports.clock`) at which this member started, stopped or lost its leader.
+   * Null while it runs and knows a leader.
+   */
+  leaderlessSince: number | null;
+  /**
    * Highest index known to be committed. Invariant: lastApplied <= commitIndex <= log.lastIndex.
    */
   commitIndex: LogIndex;
@@ -200,6 +205,7 @@ export class Raft {
     this.disk = new LocalDisk(this);
     this.log.onConfiguration = () => this.#onConfiguration();
     this.lastHeardFromLeader = ports.clock.now() - headStartMs(options, this.peers.length > 0);
+    this.leaderlessSince = ports.clock.now();
     this.drawElectionTimeout();
     this.check(
       this.lastApplied >= this.log.marker.index && this.lastApplied <= this.log.lastIndex,
@@ -583,6 +589,7 @@ export class Raft {
   stop(): void {
     if (this.stopped) return;
     this.stopped = true;
+    this.leaderlessSince ??= this.ports.clock.now();
     this.#endLeaderRequests();
     this.readRounds.failAll();
     this.transfer.end();
@@ -632,7 +639,9 @@ export class Raft {
   }
 
   #announceLeadership(): void {
-    this.counts.onLeader(this.leaderId, this.currentTerm, this.ports.clock.now());
+    const now = this.ports.clock.now();
+    this.leaderlessSince = this.leaderId === null ? (this.leaderlessSince ?? now) : null;
+    this.counts.onLeader(this.leaderId, this.currentTerm, now);
     this.leadershipChanged.notifyAll();
     this.waiting.backoffUntil = -Infinity;
     this.scheduleTurn();

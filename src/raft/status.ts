@@ -8,6 +8,12 @@ import type { Configuration, LogIndex, MemberId, Role, Term } from './messages.j
 import type { Raft } from './raft.js';
 import { bestSuccessor } from './rpc/timeout-now.js';
 
+/**
+ * A member is in an outage after this many election timeouts without a leader. That is enough for an
+ * election in which the first vote is split.
+ */
+const OUTAGE_TIMEOUTS = 3;
+
 /** What the leader knows about one peer. */
 export type FollowerStatus = Readonly<Pick<Progress, 'matchIndex' | 'lastAckAt' | 'needsSnapshot'>>;
 
@@ -58,6 +64,25 @@ export class RaftStatus {
    */
   get leaderId(): MemberId | null {
     return this.#raft.leaderId;
+  }
+
+  /** For how long (ms) this member has known no leader, or has been stopped. Otherwise 0. */
+  get leaderlessMs(): number {
+    const { leaderlessSince, ports } = this.#raft;
+    return leaderlessSince === null ? 0 : ports.clock.now() - leaderlessSince;
+  }
+
+  /**
+   * Whether this member has been without a leader for longer than an election takes. It is probably
+   * cut off, so its clients should try another member instead of waiting.
+   */
+  get isInOutage(): boolean {
+    return this.msUntilOutage <= 0;
+  }
+
+  /** `isInOutage` stays false for at least this long. */
+  get msUntilOutage(): number {
+    return OUTAGE_TIMEOUTS * this.#raft.options.electionTimeoutMs - this.leaderlessMs;
   }
 
   get commitIndex(): LogIndex {

@@ -11,6 +11,7 @@ import {
   electionTimeoutMs,
   type MemberProcess,
   type Place,
+  type Program,
 } from '../system/cluster/harness.js';
 import { freePort } from '../system/cluster/ports.js';
 import { Network } from './network.js';
@@ -20,12 +21,14 @@ const OUTAGE_MS = 3.5 * electionTimeoutMs;
 const PROBE_PAUSE_MS = 200;
 
 export interface TestbedOptions {
+  /** Default: raftkv. */
+  readonly program?: Program;
   readonly members: number;
   readonly bootstrap: Bootstrap;
   /** Between members, in each direction. */
   readonly delayMs: number;
   /** Receives the logs of the members. */
-  readonly folder: string;
+  readonly folder?: string;
   readonly argsOf?: (place: Place) => readonly string[];
 }
 
@@ -42,7 +45,7 @@ export class Testbed {
 
   /** Calls `use` with a running cluster, and then destroys the cluster. */
   static async run<T>(options: TestbedOptions, use: (testbed: Testbed) => Promise<T>): Promise<T> {
-    const { members, bootstrap, delayMs, folder } = options;
+    const { program = 'raftkv', members, bootstrap, delayMs, folder } = options;
     const relays = new Map<string, { port: number; target: number }>();
     while (relays.size < members) {
       relays.set(`m${relays.size + 1}`, { port: await freePort(), target: 0 });
@@ -58,7 +61,7 @@ export class Testbed {
       const advertised = `--initial-advertise-peer-urls=http://${addressOf(place.name)}`;
       return [peers, advertised, ...(options.argsOf?.(place) ?? [])];
     };
-    const cluster = await Cluster.prepare({ program: 'raftkv', members, bootstrap, argsOf });
+    const cluster = await Cluster.prepare({ program, members, bootstrap, argsOf });
     const testbed = new Testbed(cluster, new Network(delayMs), relays);
     try {
       await testbed.#start(cluster.members);
@@ -67,7 +70,9 @@ export class Testbed {
     } finally {
       await cluster.destroy();
       testbed.network.close();
-      for (const { name, log } of cluster.members) writeFileSync(join(folder, `${name}.log`), log);
+      for (const { name, log } of cluster.members) {
+        if (folder !== undefined) writeFileSync(join(folder, `${name}.log`), log);
+      }
     }
   }
 

@@ -8,6 +8,7 @@ import { LoginQueue, type WaitingCall } from '../auth/login-queue.js';
 import { SharedReads } from '../auth/shared-reads.js';
 import type { TokenScheme } from '../auth/simple-tokens.js';
 import { INVALID_AUTH_TOKEN, StatusError, toStatus } from '../errors.js';
+import type { LeaderMonitor } from './leader-monitor.js';
 
 /**
  * Metadata keys in which etcd's clients send their token. The first one that is present is used.
@@ -54,9 +55,12 @@ export class Authorizer {
      * certificate (`--client-cert-auth`).
      */
     private readonly usesCertificates: boolean,
+    leaderMonitor: LeaderMonitor,
     private readonly logger: Logger,
   ) {
-    this.#reads = new SharedReads(member);
+    this.#reads = new SharedReads({
+      linearizableRead: () => leaderMonitor.unlessOutage(() => member.linearizableRead()),
+    });
   }
 
   /**

@@ -29,16 +29,11 @@ import {
 } from '../errors.js';
 import type { Audit } from './audit.js';
 import { AuthorizedMessages, type Authorizer } from './authorize.js';
-import { LeaderMonitor } from './leader-monitor.js';
+import { type LeaderMonitor, requiresLeader } from './leader-monitor.js';
 import { summarizeKey, summarizeRequest } from './request-summary.js';
 import { SlowRequests, type SlowRequestsParts } from './slow-requests.js';
 import type { Tracing } from './tracing.js';
 
-/**
- * A metadata key that etcd's clients send. If its value is `true` and the member has no leader, the
- * call fails instead of waiting.
- */
-export const HAS_LEADER = 'hasleader';
 /** The metadata key in which etcd's clients send their API version, such as `3.7`. */
 const CLIENT_API_VERSION = 'client-api-version';
 /**
@@ -54,6 +49,7 @@ const FORGOTTEN_TOKENS_MS = 30_000;
 export interface InterceptorParts extends SlowRequestsParts {
   readonly member: MemberApi;
   readonly authorizer: Authorizer;
+  readonly leaderMonitor: LeaderMonitor;
   readonly audit: Audit | null;
   readonly tracing: Tracing | null;
 }
@@ -70,7 +66,6 @@ export type ClientRequests = ReadonlyMap<
  */
 export class Interceptors {
   readonly #clientRequests = new Map<string, { unary: number; stream: number }>();
-  readonly #leader: LeaderMonitor;
   readonly #slowRequests: SlowRequests;
   readonly #log: LimitedLog;
   readonly #startedAt: number;
@@ -78,7 +73,6 @@ export class Interceptors {
   readonly #aborts = new Set<(status: CallStatus) => void>();
 
   constructor(private readonly parts: InterceptorParts) {
-    this.#leader = new LeaderMonitor(parts.member, parts.clock);
     this.#slowRequests = new SlowRequests(parts);
     this.#log = new LimitedLog(parts.logger);
     this.#startedAt = parts.clock.now();
@@ -163,7 +157,7 @@ export class Interceptors {
   }
 
   #stream(method: Method, handle: StreamHandler): StreamHandler {
-    const { member, authorizer, audit, tracing, logger } = this.parts;
+    const { member, authorizer, leaderMonitor, audit, tracing, logger } = this.parts;
     return (stream, call) => {
       const endTrace = tracing?.begin(method, call);
       let stopMonitoring = (): void => undefined;
@@ -191,6 +185,10 @@ export class Interceptors {
         end(NOT_FOR_LEARNERS);
         return IGNORES_ALL;
       }
+      if (requiresLeader(call) && member.consensus.isInOutage) {
+        end(NO_LEADER);
+        return IGNORES_ALL;
+      }
       call.onDenied = (status, { key, rangeEnd }) =>
         audit?.record(method, call, status, () => ({ keys: [summarizeKey(key, rangeEnd)] }));
       this.#aborts.add(abort);
@@ -209,9 +207,7 @@ export class Interceptors {
         messages.stop();
         listener.onCancel();
       };
-      if (call.metadata(HAS_LEADER) === 'true') {
-        stopMonitoring = this.#leader.add(() => abort(NO_LEADER));
-      }
+      if (requiresLeader(call)) stopMonitoring = leaderMonitor.add(() => abort(NO_LEADER));
       const deliver = (message: Buffer): void => {
         if (this.#mustLogInAgain(call)) abort(TOKEN_FORGOTTEN);
         else listener.onMessage(message);
@@ -257,12 +253,12 @@ export class Interceptors {
 }
 
 function lacksLeader(member: MemberApi, call: CallContext): boolean {
-  return call.metadata(HAS_LEADER) === 'true' && member.status().leaderId === null;
+  return requiresLeader(call) && member.status().leaderId === null;
 }
 
 /**
- * etcd's Go client, which sends its API version, logs in before each stream. If an election failed
- * that login, the watch would end permanently. Our client tries another member instead.
+ * Whether this is a login of etcd's Go client, which sends its API version. Such a login waits
+ * through an election: see LeaderMonitor. Our client tries another member instead.
  */
 function waitsForLeader({ name }: Method, call: CallContext): boolean {
   return name === 'Authenticate' && call.metadata(CLIENT_API_VERSION) !== undefined;

@@ -1,51 +1,66 @@
-import { type Clock, every } from '../../lib/clock.js';
+import type { Clock } from '../../lib/clock.js';
 import type { MemberApi } from '../../member/api.js';
+import type { CallContext } from '../../rpc/handlers.js';
+import { NO_LEADER, StatusError } from '../errors.js';
+
+/** A metadata key that etcd's clients send. See `requiresLeader`. */
+export const HAS_LEADER = 'hasleader';
+
+/** Whether the client prefers an error to waiting at a member that has no leader. */
+export function requiresLeader(call: CallContext): boolean {
+  return call.metadata(HAS_LEADER) === 'true';
+}
 
 /**
- * Streams that require a leader end when this many consecutive checks have found no leader, as in
- * etcd. There is one check per election timeout.
- */
-const CHECKS_WITHOUT_LEADER = 4;
-
-/**
- * If the member has had no leader for some time, this class ends the streams that require one.
+ * Ends these calls when an outage begins (`RaftStatus.isInOutage`), but not during an election:
  *
- * Such a stream is not rejected when it opens, even if there is no leader at that moment. After a
- * leader fails, many clients reopen their watches on members that do not know the new leader yet.
- * Rejecting these watches would end them permanently, because etcd's clients do not retry a
- * rejected watch.
+ * - Streams that require a leader, and the login that etcd's Go client sends before each of them.
+ *   If an election failed either one, that client would end its watch permanently.
+ * - Administrative calls whose token must be confirmed by a majority (`Authorizer`).
  */
 export class LeaderMonitor {
-  readonly #streams = new Set<() => void>();
-  #checksWithoutLeader = 0;
-  #stopChecking: (() => void) | null = null;
+  readonly #calls = new Set<() => void>();
+  #checking: AbortController | null = null;
 
   constructor(
-    private readonly member: Pick<MemberApi, 'status' | 'electionTimeoutMs'>,
+    private readonly consensus: MemberApi['consensus'],
     private readonly clock: Clock,
   ) {}
 
   /**
-   * Starts monitoring a stream, and returns a function that stops monitoring it. If the member has
-   * no leader for too long, `end` is called, at most once.
+   * Starts monitoring a call, and returns a function that stops monitoring it. If an outage begins
+   * before that, `end` is called once.
    */
   add(end: () => void): () => void {
-    this.#streams.add(end);
-    this.#stopChecking ??= every(this.clock, this.member.electionTimeoutMs, () => this.#check());
+    this.#calls.add(end);
+    if (this.#checking === null) {
+      this.#checking = new AbortController();
+      void this.#check(this.#checking.signal);
+    }
     return () => {
-      this.#streams.delete(end);
-      if (this.#streams.size > 0) return;
-      this.#stopChecking?.();
-      this.#stopChecking = null;
-      this.#checksWithoutLeader = 0;
+      this.#calls.delete(end);
+      if (this.#calls.size > 0) return;
+      this.#checking?.abort(null);
+      this.#checking = null;
     };
   }
 
-  #check(): void {
-    this.#checksWithoutLeader =
-      this.member.status().leaderId === null ? this.#checksWithoutLeader + 1 : 0;
-    if (this.#checksWithoutLeader >= CHECKS_WITHOUT_LEADER) {
-      for (const end of [...this.#streams]) end();
-    }
+  /** Runs `work`. Rejects with `no leader` during an outage, or as soon as one begins. */
+  unlessOutage<T>(work: () => Promise<T>): Promise<T> {
+    return new Promise((resolve, reject) => {
+      const refuse = () => reject(new StatusError(NO_LEADER));
+      if (this.consensus.isInOutage) refuse();
+      else work().then(resolve, reject).finally(this.add(refuse));
+    });
+  }
+
+  async #check(signal: AbortSignal): Promise<void> {
+    do {
+      await this.clock.sleep(this.consensus.msUntilOutage, signal);
+      if (signal.aborted) return;
+    } while (!this.consensus.isInOutage);
+    this.#checking = null;
+    for (const end of this.#calls) end();
+    this.#calls.clear();
   }
 }

@@ -4,7 +4,7 @@ import { MemoryBudget } from '../../admission/memory-budget.js';
 import { SERVER_STOPPED, toStatus } from '../../api/errors.js';
 import { LocalServices } from '../../api/local-services.js';
 import type { ServerConfig } from '../../config/server-config.js';
-import { type Clock, every, TICK_MS, TickClock } from '../../lib/clock.js';
+import { every, TICK_MS, TickClock } from '../../lib/clock.js';
 import { Condition } from '../../lib/condition.js';
 import { formatPaddedId } from '../../lib/ids.js';
 import { CLOSING_WAIT_MS, DRAIN_WAIT_MS } from '../../lib/limits.js';
@@ -72,7 +72,7 @@ export class NodeServer {
     // End the calls that are still open on the previous member, so that clients resume their
     // watches and lease renewals on the new one.
     for (const session of this.#sessions) session.cutOff(SERVER_STOPPED);
-    this.#readState = stateReader(server, name, this.#clock);
+    this.#readState = stateReader(server, name);
     this.#budget = server.budget;
     this.#services = new LocalServices(table, maxRequestBytes, this.logger);
     this.#publish();
@@ -171,26 +171,17 @@ export class NodeServer {
   }
 }
 
-/**
- * Returns a function that describes a running member for its nodes. The returned function records
- * when the leader was lost, so it must be called on every leader change.
- */
-function stateReader(server: Server, name: string, clock: Clock): () => MemberState {
-  let leaderlessSince: number | null = null;
+/** Returns a function that describes a running member for its nodes. */
+function stateReader(server: Server, name: string): () => MemberState {
   let isReady = false;
   void server.ready.then(() => (isReady = true));
   return () => {
     const status = readStatus(server.member, name);
-    const now = clock.now();
-    leaderlessSince = status.leader === null ? (leaderlessSince ?? now) : null;
     return {
       status,
       clientUrls: server.clientUrls,
       isReady: isReady && !status.isStopped,
-      whyNoLeader:
-        leaderlessSince === null
-          ? null
-          : explainNoLeader(server, status.term, now - leaderlessSince),
+      whyNoLeader: status.leader === null ? explainNoLeader(server) : null,
     };
   };
 }
@@ -199,14 +190,15 @@ function stateReader(server: Server, name: string, clock: Clock): () => MemberSt
  * Describes how long the member has had no leader, and which peers answer. For example:
  * `none has been known for 3.1 s, in term 4; http://b:2380 answers; http://c:2380 does not answer`.
  */
-function explainNoLeader({ member, reaches }: Server, term: number, forMs: number): string {
+function explainNoLeader({ member, reaches }: Server): string {
+  const { term, leaderlessMs } = member.consensus;
   const peers = member
     .members()
     .filter(({ id }) => id !== member.memberId)
     .map(({ id, peerURLs }) => `${peerURLs.join()} ${reaches(id) ? 'answers' : 'does not answer'}`);
   const why =
     peers.join('; ') || 'this is the only member and will become leader after its election timeout';
-  return `none has been known for ${(forMs / 1000).toFixed(1)} s, in term ${term}; ${why}`;
+  return `none has been known for ${(leaderlessMs / 1000).toFixed(1)} s, in term ${term}; ${why}`;
 }
 
 function readStatus(member: Member, name: string): NodeStatus {

@@ -21,8 +21,6 @@ import {
 
 /** The delay before an unanswered membership change is resent to the leader, in ms. */
 const RETRY_MS = 50;
-/** The cluster counts as unhealthy after this many election timeouts without a leader. */
-const LEADERLESS_TIMEOUTS = 2;
 
 /** Ends an attempt whose permission must be checked again; see `MemberAuth.isOutdated`. */
 const OUTDATED = new MemberError('MEMBER_TIMEOUT', 'the users have changed');
@@ -184,9 +182,8 @@ export class Membership {
     authVersion: number,
     deadline: number,
   ): Promise<void> {
-    const { clock, consensus, strictReconfigCheck, electionTimeoutMs } = this.context;
+    const { clock, consensus, strictReconfigCheck } = this.context;
     const { pending } = this;
-    const leaderlessUntil = clock.now() + LEADERLESS_TIMEOUTS * electionTimeoutMs;
     let isRepeated = false;
     while (!consensus.isStopped && pending.has(sequence) && clock.now() < deadline) {
       if (consensus.leaderId !== null) {
@@ -206,7 +203,7 @@ export class Membership {
         !isRepeated &&
         change.kind === 'add' &&
         strictReconfigCheck &&
-        clock.now() >= leaderlessUntil
+        consensus.isInOutage
       ) {
         pending.settle(sequence, new MemberError('MEMBER_UNHEALTHY', 'the cluster has no leader'));
         return;

@@ -16,7 +16,7 @@ const ROUND_TRIP_MS = 20;
 const PAUSE_MS = 40;
 const WRITERS = 3;
 /** The Go program has the same login. */
-const LOGIN = { username: 'root', password: 'secret' };
+export const LOGIN = { username: 'root', password: 'secret' };
 
 interface Report {
   readonly calls: number;
@@ -84,7 +84,7 @@ async function distantEndpoint(t: TestContext, { clientPort }: MemberProcess): P
   return `127.0.0.1:${link.port}`;
 }
 
-async function enableAuth(member: MemberProcess): Promise<void> {
+export async function enableAuth(member: MemberProcess): Promise<void> {
   await member.call(auth.userAdd, { name: LOGIN.username, password: LOGIN.password });
   await member.call(auth.userGrantRole, { user: LOGIN.username, role: 'root' });
   await member.call(auth.enable);

@@ -31,7 +31,13 @@ const notFaked = (): never => assert.fail('the fake member has no data');
 
 /** A fake member. It records its calls and returns results that the test has set. */
 export class FakeMember implements MemberApi {
-  readonly consensus = { configuration: { voters: [], learners: [] } };
+  readonly consensus = {
+    configuration: { voters: [], learners: [] },
+    msUntilOutage: 60,
+    get isInOutage() {
+      return this.msUntilOutage <= 0;
+    },
+  };
   /** Its clock stands still, so only tasks with several steps wait for a turn. */
   readonly scheduler = new TurnScheduler(new ManualClock());
   readonly admission = { refusesUnread: () => false };

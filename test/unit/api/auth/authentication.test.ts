@@ -2,10 +2,12 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Passwords } from '../../../../src/api/auth/passwords.js';
 import type { TokenScheme } from '../../../../src/api/auth/simple-tokens.js';
+import { LeaderMonitor } from '../../../../src/api/interceptors/leader-monitor.js';
 import { authService } from '../../../../src/api/services/auth.js';
 import { ResponseEncoder } from '../../../../src/api/services/handler.js';
 import { oldAuthRevision } from '../../../../src/kv/errors.js';
 import { AuthenticateRequest, AuthService } from '../../../../src/rpc/generated/etcdserverpb.js';
+import { ManualClock } from '../../../support/manual-clock.js';
 import { type LogLine, recordingLogger } from '../../lib/recording-logger.js';
 import { FakeMember } from '../fake-member.js';
 import { enableUsers, TestCall, wordOf } from './support.js';
@@ -41,6 +43,7 @@ async function authenticating() {
     recordingLogger(lines),
     passwords,
     tokens,
+    new LeaderMonitor(member.consensus, new ManualClock()),
   );
   const login = (name: string, password: string, remainingMs = Infinity): Promise<string> =>
     new Promise((resolve) => {

@@ -213,7 +213,7 @@ test('a learner serves only serializable reads and methods that concern itself',
   assert.equal(open(WATCH, withToken('root')).end(), refusal);
 });
 
-test('calls that require a leader fail without one, and streams after four election timeouts', async () => {
+test('calls that require a leader fail without one, and streams only in an outage', async () => {
   const { outcome, open, member, clock } = calling({ isEnabled: false });
   const requiring = () => new TestCall({ metadata: { hasleader: 'true' } });
   const [before, patient] = [open(WATCH, requiring()), open(WATCH, new TestCall())];
@@ -221,18 +221,19 @@ test('calls that require a leader fail without one, and streams after four elect
   assert.equal(await outcome(RANGE, requiring()), 'no leader');
   assert.equal(await outcome(RANGE, new TestCall()), 'ok null');
   const during = open(WATCH, requiring());
-  await clock.run(3 * member.electionTimeoutMs);
-  member.leaderId = MEMBER_ID;
-  await clock.run(member.electionTimeoutMs);
-  member.leaderId = null;
-  await clock.run(3 * member.electionTimeoutMs);
+  const { msUntilOutage } = member.consensus;
+  await clock.run(10 * msUntilOutage);
   assert.deepEqual([before.heard, during.heard], [[], []]);
-  await clock.run(member.electionTimeoutMs);
+  member.consensus.msUntilOutage = 0;
+  await clock.run(msUntilOutage);
   for (const { heard, end } of [before, during]) {
     assert.deepEqual([heard, end()], [['cancel'], 'no leader']);
   }
   assert.deepEqual([patient.heard, patient.client.ended], [[], undefined]);
-  before.listener.onCancel();
+  assert.equal(open(WATCH, requiring()).end(), 'no leader');
+  assert.equal(open(WATCH, new TestCall()).end(), undefined);
+  member.consensus.msUntilOutage = msUntilOutage;
+  open(WATCH, requiring()).listener.onCancel();
   assert.equal(clock.sleepers, 0, 'nothing is checked without streams');
 });
 

@@ -10,6 +10,7 @@ import {
 } from '../../../../src/api/interceptors/audit.js';
 import { Authorizer } from '../../../../src/api/interceptors/authorize.js';
 import { Interceptors } from '../../../../src/api/interceptors/interceptors.js';
+import { LeaderMonitor } from '../../../../src/api/interceptors/leader-monitor.js';
 import type {
   CallContext,
   CallStatus,
@@ -51,13 +52,15 @@ export function intercepting({
   const lines: LogLine[] = [];
   const logger = recordingLogger(lines);
   const clock = new ManualClock();
+  const leaderMonitor = new LeaderMonitor(member.consensus, clock);
   const interceptors = new Interceptors({
     member,
     clock,
     logger,
     slowRequestMs: 300,
     tracing: null,
-    authorizer: new Authorizer(member, tokens, true, logger),
+    authorizer: new Authorizer(member, tokens, true, leaderMonitor, logger),
+    leaderMonitor,
     audit: new Audit({ sink, level }, clock, member.auth),
   });
   /** Calls a method. By default its handler replies at once. */
