@@ -127,7 +127,7 @@ export function wire(
 
   const checkpoints = new Checkpoints(context, propose);
   const lessor = new Lessor(context, barrier, auth, checkpoints, propose);
-  kv().leases.onGranted = (lease) => lessor.start(lease);
+  kv().leases.onGranted = (lease) => lessor.onGranted(lease);
   const leases = new Leases(context, node, lessor, barrier, queries, propose);
 
   // Membership

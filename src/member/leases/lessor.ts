@@ -51,8 +51,14 @@ export class Lessor {
     private readonly propose: Propose,
   ) {}
 
-  /** Called when a lease was granted or renewed. */
-  start(lease: StoredLease, durationMs = 1000 * lease.ttlSeconds): void {
+  /** Called when a lease was granted. */
+  onGranted(lease: StoredLease): void {
+    // In a new term, first extend the older leases, so that this lease is not extended with them.
+    this.#leads();
+    this.#start(lease);
+  }
+
+  #start(lease: StoredLease, durationMs = 1000 * lease.ttlSeconds): void {
     lease.expiresAt = this.context.clock.now() + durationMs;
     this.#nextExpiryAt = Math.min(this.#nextExpiryAt, lease.expiresAt);
   }
@@ -122,7 +128,7 @@ export class Lessor {
       // Do not report the lease as expired yet, because the lease survives if the leader changes
       // before the expiry is committed.
       if (lease.expiresAt <= now) return ASK_AGAIN;
-      this.start(lease);
+      this.#start(lease);
       if (!this.checkpoints.clear(lease)) return ASK_AGAIN;
       this.counts.renewed++;
       return lease.ttlSeconds;
@@ -144,7 +150,7 @@ export class Lessor {
     this.#term = term;
     this.checkpoints.beginTerm(term);
     for (const lease of kv().leases.all()) {
-      this.start(lease, 1000 * recordedSeconds(lease) + electionTimeoutMs);
+      this.#start(lease, 1000 * recordedSeconds(lease) + electionTimeoutMs);
     }
     return true;
   }

@@ -131,6 +131,14 @@ suite('leases of a cluster', () => {
     }
   });
 
+  test('does not extend a lease that is granted at the very beginning of a term', async () => {
+    for (let seed = 1; seed <= 5; seed++) {
+      const world = await World.start(seed, { electionTimeoutMs: 1_000 });
+      const { id, ttlSeconds } = await world.grant(world.leader, 2);
+      await world.sim.until('its end', () => world.isGone(id), 1000 * ttlSeconds + 500);
+    }
+  });
+
   test('does not renew an expired lease that is not removed yet', async () => {
     const world = await World.start(1);
     const { id } = await world.grant(world.leader, 5);
