@@ -296,8 +296,8 @@ export class LeadershipTransfer {
   }
 
   /**
-   * Called when this member is no longer the leader. The transfer counts as successful even if the
-   * new leader is not the target.
+   * Called when this member is no longer the leader. The election may still be in progress, so a
+   * caller that needs to know who wins must wait for the next leader.
    */
   end(): void {
     const ended = this.active;

@@ -1,3 +1,4 @@
+import { Member } from '../../src/member/member.js';
 import { sendSnapshotTo } from '../../src/raft/rpc/install-snapshot.js';
 import { perfectNetwork } from '../../src/testing/simulation/links.js';
 import type { Host } from './cluster.js';
@@ -86,10 +87,13 @@ export const FAULTS = {
     });
   },
   'leadership transfer'({ sim, leader, target, random }) {
-    const id = random.chance(0.3) ? undefined : target.id;
+    const toBest = random.chance(0.3);
     // The transfer may fail. Only the invariants count.
     void sim.ask(leader, 0, (member) =>
-      member.membership.transferLeadership(id).catch(() => undefined),
+      (toBest
+        ? Member.inspect(member).node.transferLeadership()
+        : member.membership.transferLeadership(target.id)
+      ).catch(() => undefined),
     );
   },
   'needless snapshot'({ sim, leader, target }) {

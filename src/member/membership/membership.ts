@@ -8,7 +8,7 @@ import type { RaftNode } from '../../raft/node.js';
 import type { MemberChangeRequest, MemberChangeResponse } from '../../rpc/generated/raftkv.raft.js';
 import { promised, type RequestContext } from '../calls.js';
 import type { MemberContext } from '../context.js';
-import { MemberError, OVERLOADED } from '../errors.js';
+import { MemberError, OVERLOADED, stoppedError } from '../errors.js';
 import { type PendingProposals, writeRefusal } from '../requests/proposals.js';
 import type { ReadBarrier } from '../requests/reads.js';
 import { readChangeRequest } from './received-changes.js';
@@ -21,6 +21,8 @@ import {
 
 /** The delay before an unanswered membership change is resent to the leader, in ms. */
 const RETRY_MS = 50;
+/** How often a leadership transfer checks whether its election has ended, in ms. */
+const ELECTION_POLL_MS = 5;
 
 /** Ends an attempt whose permission must be checked again; see `MemberAuth.isOutdated`. */
 const OUTDATED = new MemberError('MEMBER_TIMEOUT', 'the users have changed');
@@ -151,18 +153,18 @@ export class Membership {
   }
 
   /**
-   * Transfers leadership to `target`, which defaults to the most up-to-date peer. Resolves when
-   * this member is no longer the leader.
+   * Transfers leadership to `target`, and resolves when this member has seen it lead.
    *
    * Rejects with MEMBER_NOT_LEADER if this member does not lead, with MEMBER_BAD_TRANSFEREE if
-   * `target` is not a voter, and with MEMBER_TIMEOUT if `target` does not become leader in time.
+   * `target` is not a voter, with MEMBER_TIMEOUT if `target` does not become the next leader in
+   * time, and with MEMBER_STOPPED.
    */
-  async transferLeadership(target?: bigint): Promise<void> {
-    const { consensus } = this.context;
+  async transferLeadership(target: bigint): Promise<void> {
+    const { clock, consensus } = this.context;
     if (!consensus.isLeader) {
       throw new MemberError('MEMBER_NOT_LEADER', 'this member is not the leader');
     }
-    if (target !== undefined && !consensus.configuration.voters.includes(target)) {
+    if (!consensus.configuration.voters.includes(target)) {
       throw new MemberError('MEMBER_BAD_TRANSFEREE', `member ${formatId(target)} is not a voter`);
     }
     try {
@@ -170,6 +172,13 @@ export class Membership {
     } catch (error) {
       throw new MemberError('MEMBER_TIMEOUT', asError(error).message, { cause: error });
     }
+    // This member steps down as soon as the target asks for votes, which is before it has won.
+    while (consensus.leaderId === null && !consensus.isInOutage && !consensus.isStopped) {
+      await clock.sleep(ELECTION_POLL_MS);
+    }
+    if (consensus.leaderId === target) return;
+    if (consensus.isStopped) throw stoppedError();
+    throw new MemberError('MEMBER_TIMEOUT', `member ${formatId(target)} has not become the leader`);
   }
 
   /**

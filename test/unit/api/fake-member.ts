@@ -53,7 +53,7 @@ export class FakeMember implements MemberApi {
     readonly kind?: CommandKind;
     readonly request: Buffer;
   }[] = [];
-  readonly transfers: (bigint | undefined)[] = [];
+  readonly transfers: bigint[] = [];
   kvOutcome: Outcome<KvResult> = { revision: 42, body: EMPTY };
   readOutcome: Outcome<null> = null;
   transferOutcome: Error | null = null;

@@ -7,8 +7,10 @@ import { REMOVED_TEXT } from '../../../src/member/membership/membership.js';
 import { MAX_WAITING_CHANGES } from '../../../src/member/membership/reconfiguration.js';
 import type { LogEntry } from '../../../src/raft/messages.js';
 import type { PeerAddress } from '../../../src/raft/ports.js';
+import { perfectNetwork } from '../../../src/testing/simulation/links.js';
+import type { Host } from '../../simulation/cluster.js';
 import { until } from '../../support/until.js';
-import { Deployment } from './self-managed-cluster.js';
+import { Deployment, electionTimeoutMs } from './self-managed-cluster.js';
 import { type Started, startLeader } from './support.js';
 
 const voter: MemberChange = { kind: 'add', id: 9n, peerURLs: ['http://h9:1'], isLearner: false };
@@ -138,4 +140,45 @@ test('a leader knows the address of a new member before the change is applied', 
   await membership.answer({ bootId: 5, sequence: 1, isRepeated: false, authVersion: 0, change });
   assert.equal(member.members().length, 1);
   assert.deepEqual(addresses, [{ id: 9n, peerURLs: voter.peerURLs }]);
+});
+
+/** Starts a transfer of the leadership to a follower, between members that are far apart. */
+async function beginTransfer(seed: number) {
+  const network = { ...perfectNetwork, meanDelayMs: 50 };
+  const { sim, voters } = await Deployment.start(undefined, 3, seed, { network });
+  const [leader, target, other] = voters as [Host, Host, Host];
+  const transfer = sim.member(leader).membership.transferLeadership(target.id);
+  const hasSteppedDown = () => !sim.member(leader).isLeader;
+  return { sim, leader, target, other, transfer, hasSteppedDown };
+}
+
+test('a leadership transfer succeeds only when its target leads', async () => {
+  for (let seed = 1; seed <= 5; seed++) {
+    const { sim, leader, target, transfer } = await beginTransfer(seed);
+    await sim.finish('the transfer', transfer);
+    assert.ok(sim.member(target).isLeader);
+    assert.equal(sim.member(leader).consensus.leaderId, target.id);
+  }
+});
+
+test('a leadership transfer fails if another member wins the election', async () => {
+  const { sim, target, transfer, hasSteppedDown } = await beginTransfer(1);
+  const failed = assert.rejects(transfer, { code: 'MEMBER_TIMEOUT' });
+  await sim.until('the leader steps down', hasSteppedDown);
+  sim.cluster.crash(target, 'power');
+  await sim.finish('the transfer', failed);
+});
+
+test('a leadership transfer fails if the former leader is cut off before it learns the result', async () => {
+  const { sim, leader, transfer, hasSteppedDown } = await beginTransfer(1);
+  const failed = assert.rejects(transfer, { code: 'MEMBER_TIMEOUT' });
+  await sim.until('the leader steps down', hasSteppedDown);
+  sim.isolate(leader);
+  await sim.finish('the transfer', failed, 4 * electionTimeoutMs);
+});
+
+test('a leadership transfer fails if the leader stops before it has finished', async () => {
+  const { sim, leader, transfer } = await beginTransfer(1);
+  Member.inspect(sim.member(leader)).node.halt();
+  await sim.finish('the transfer', assert.rejects(transfer, { code: 'MEMBER_STOPPED' }), 100);
 });
