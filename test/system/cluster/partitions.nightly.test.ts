@@ -9,7 +9,7 @@ import { startGo } from '../../../bench/steady.js';
 import { type Faults, Testbed } from '../../checkers/testbed.js';
 import { missing } from '../../support/programs.js';
 import { Authority } from '../../unit/tls/certificates.js';
-import { type Place, program } from './harness.js';
+import { type Place, program, TEST_TIMEOUT_MS } from './harness.js';
 import { enableAuth, LOGIN } from './restarts.js';
 
 /** Longer than the leases, which last 20 s. */
@@ -18,7 +18,7 @@ const OUTAGE_MS = 8_000;
 const MAX_SILENCE_MS = 15_000;
 
 const authority = new Authority();
-const server = authority.issue('server', { commonName: 'member' });
+const server = authority.issue('server', { commonName: 'member', hosts: ['127.0.0.2'] });
 const client = authority.issue('client', { commonName: LOGIN.username, usages: ['client'] });
 const { privateKey } = generateKeyPairSync('rsa', { modulusLength: 2048 });
 const signingKey = authority.write('jwt.key', privateKey.export({ type: 'pkcs1', format: 'pem' }));
@@ -65,6 +65,7 @@ function faultsOf(testbed: Testbed): Faults {
 }
 
 const options = {
+  timeout: TEST_TIMEOUT_MS,
   skip: missing('go') || (process.platform !== 'linux' && 'needs Linux to cut the network'),
 };
 
