@@ -129,10 +129,7 @@ export const TOKEN_FORGOTTEN = unavailable(
   'raftkv: this member has just started and does not know the token; log in again',
 );
 export const REPLY_DISCARDED = {
-  ...unknown(
-    'raftkv: the request was executed, but its response is larger than the ' +
-      '--max-response-bytes of this member; read the keys to learn the outcome',
-  ),
+  ...unknown(ProtocolText.replyDiscarded),
   detail: 'the write was applied, but its response is larger than --max-response-bytes',
 };
 export const LEADER_TRANSFER_TIMEOUT = unknown(

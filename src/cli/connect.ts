@@ -251,7 +251,7 @@ export function explainEndpoint({ message }: Error): string {
 function explainCall(error: ClientError, globals: Globals | undefined, unreachableAdvice: string) {
   const { code, reason, message, endpoint } = error;
   const outcome =
-    error.maybeApplied && !error.retryable
+    error.maybeApplied && !error.retryable && message !== ProtocolText.replyDiscarded
       ? '; the request may have been applied, so check its effect before you repeat it'
       : '';
   const report = (advice = '') => `${endpoint}: ${explainEndpoint(error)}${advice}${outcome}`;

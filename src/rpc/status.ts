@@ -80,6 +80,10 @@ export const DETAIL_TRAILER = 'raftkv-detail';
 export const ProtocolText = {
   /** The text of Go's gRPC library. */
   replyTooLarge: 'grpc: trying to send message larger than max',
+  /** The response to a write has exceeded a limit. */
+  replyDiscarded:
+    'raftkv: the request was executed, but its response is larger than the ' +
+    '--max-response-bytes of this member; read the keys to learn the outcome',
   /** A write was not executed, because `raftkv snapshot restore` is in progress. */
   restoring: 'raftkv: a backup is being restored, try again later',
   /** A step of a restore was refused. A colon and the reason may follow. */

@@ -43,7 +43,8 @@ export interface SenderContext {
 export interface SentWatch extends EventStyle {
   readonly source: Watch;
   hadEvents: boolean;
-  cancel(reason: string): void;
+  /** Cancels the watch, because its events exceed a limit. */
+  onTooLarge(reason: string): void;
   onFailed(error: unknown): void;
 }
 
@@ -208,7 +209,7 @@ export class WatchSender {
     transfer.bytes += part.length;
     const maxBytes = Math.min(MAX_WHOLE_RESPONSE_BYTES, this.context.maxReplyBytes);
     if (transfer.bytes > maxBytes) {
-      watch.cancel(
+      watch.onTooLarge(
         `etcdserver: the events of revision ${revision} are larger than ` +
           `${maxBytes} bytes; create the watch with the fragment option, ` +
           'or raise --max-response-bytes, which helps up to 128 MiB',

@@ -3,7 +3,7 @@ import { asOfNow, type Credentials } from '../../kv/auth/permissions.js';
 import { KvError } from '../../kv/errors.js';
 import { FROM_KEY, type KeyRange } from '../../kv/key.js';
 import { type Clock, every } from '../../lib/clock.js';
-import type { Logger } from '../../lib/logger.js';
+import { LimitedLog, type Logger, RoutineWarning } from '../../lib/logger.js';
 import type { Random } from '../../lib/random.js';
 import { SeededMap } from '../../lib/seeded-map.js';
 import type { KeyChange, MemberApi, Watch, WatchListener } from '../../member/api.js';
@@ -62,6 +62,7 @@ export function watchService(
 ): ServiceTable {
   const responses = new EventResponses(encoder, fragmentBytes);
   const whole = new WholeResponses(member.scheduler);
+  const limitedLog = new LimitedLog(logger);
   const open: StreamHandler = (stream, call) => {
     const progressIntervalMs = intervalMs + random.below(Math.ceil(intervalMs / JITTER_DIVISOR));
     return new WatchStream(stream, call, {
@@ -71,6 +72,7 @@ export function watchService(
       whole,
       maxReplyBytes,
       logger,
+      limitedLog,
       clock,
       progressIntervalMs,
     });
@@ -96,6 +98,7 @@ const REFUSALS = {
 export interface WatchStreamContext extends SenderContext {
   readonly member: MemberApi;
   readonly logger: Logger;
+  readonly limitedLog: LimitedLog;
   readonly progressIntervalMs: number;
   readonly clock: Clock;
 }
@@ -225,7 +228,7 @@ export class WatchStream implements StreamListener {
       const denial = watch.isCompacted ? null : this.#checkPermission(watch.range, watch.by);
       if (denial === null) continue;
       this.call.onDenied?.(denial, watch.range);
-      this.cancelWith(watch, goText(denial));
+      this.#cancelWith(watch, goText(denial));
     }
   }
 
@@ -242,10 +245,17 @@ export class WatchStream implements StreamListener {
 
   #cancel(watchId: bigint): void {
     const watch = this.#watches.get(watchId);
-    if (watch !== undefined) this.cancelWith(watch, '');
+    if (watch !== undefined) this.#cancelWith(watch, '');
   }
 
-  cancelWith(watch: Subscription, cancelReason: string): void {
+  cancelTooLarge(watch: Subscription, reason: string): void {
+    const { path: method } = WatchService.Watch;
+    const fields = { method, peerAddress: this.call.peerAddress, reason };
+    this.context.limitedLog.warn(method, fields, RoutineWarning.limitExceeded);
+    this.#cancelWith(watch, reason);
+  }
+
+  #cancelWith(watch: Subscription, cancelReason: string): void {
     watch.source.cancel();
     this.#watches.delete(watch.watchId);
     this.call.budget.charge(-watch.sizeBytes);
@@ -370,8 +380,8 @@ class Subscription implements WatchListener, SentWatch {
     return this.stream.sender.canSend(this);
   }
 
-  cancel(reason: string): void {
-    this.stream.cancelWith(this, reason);
+  onTooLarge(reason: string): void {
+    this.stream.cancelTooLarge(this, reason);
   }
 
   onFailed(error: unknown): void {

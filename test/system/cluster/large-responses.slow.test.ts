@@ -4,8 +4,10 @@ import { connect } from 'node:net';
 import { test, type TestContext } from 'node:test';
 import { pagesOf } from '../../../src/client/ranges.js';
 import { RemoteClient } from '../../../src/client/remote-client.js';
+import { WatchService } from '../../../src/rpc/generated/etcdserverpb.js';
 import { type Method, methods } from '../../support/wire/etcd-messages.js';
-import { encode, type Fields } from '../../support/wire/protobuf.js';
+import { GrpcConnection } from '../../support/wire/grpc-connection.js';
+import { type Decoded, encode, type Fields } from '../../support/wire/protobuf.js';
 import { raftkv } from '../../unit/cli/raftkv.js';
 import { callOf, opening } from '../../unit/http2/raw-client.js';
 import { Cluster, type MemberProcess, TEST_TIMEOUT_MS } from './harness.js';
@@ -138,6 +140,30 @@ test('the caller gets an error for a response above the limit', options, async (
   const deleting = client.del('k', { rangeEnd: 'l', prevKv: true });
   await assert.rejects(deleting, { message: /was executed/, maybeApplied: true });
 });
+
+test(
+  'the limit cancels a watch with a log line, and `del` tells its outcome',
+  options,
+  async (t) => {
+    const member = await startMember(t, ['--max-response-bytes=5000000']);
+    await putLarge(member, 0, 5);
+    const { header } = await member.call(methods.range, { key: 'none' });
+    const startRevision = Number((header as Decoded)['revision']) + 1;
+    const create = { key: 'k', rangeEnd: 'l', startRevision, prevKv: true };
+    const { Watch } = WatchService;
+    const request = Watch.request.encode({
+      requestUnion: { case: 'createRequest', value: create },
+    });
+    const connection = await GrpcConnection.open('127.0.0.1', member.clientPort);
+    t.after(() => connection.close());
+    void connection.call(Watch.path, request, TEST_TIMEOUT_MS);
+    const flags = [`--endpoints=${member.endpoint}`, '--command-timeout=60s'];
+    const { stderr } = await raftkv([...flags, 'del', 'k', '--prefix', '--prev-kv']);
+    assert.match(stderr, /was executed/);
+    assert.doesNotMatch(stderr, /may have been applied/);
+    await member.logs(/Watch\/Watch.*peerAddress.*--max-response-bytes.*has exceeded a limit/);
+  },
+);
 
 test('lists 60 MB in one response by default', options, async (t) => {
   const member = await startMember(t);

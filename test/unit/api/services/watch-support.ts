@@ -4,7 +4,7 @@ import { WatchStream } from '../../../../src/api/services/watch.js';
 import { EventResponses } from '../../../../src/api/services/watch-responses.js';
 import { WholeResponses } from '../../../../src/api/services/whole-responses.js';
 import { CommandKind } from '../../../../src/kv/commands.js';
-import { silentLogger } from '../../../../src/lib/logger.js';
+import { LimitedLog, silentLogger } from '../../../../src/lib/logger.js';
 import { type Gathered, joined } from '../../../../src/lib/parts.js';
 import { WatchHub } from '../../../../src/member/watches/hub.js';
 import {
@@ -149,6 +149,7 @@ export async function watchedMember() {
       whole,
       maxReplyBytes: Infinity,
       logger: silentLogger,
+      limitedLog: new LimitedLog(silentLogger),
       clock,
       progressIntervalMs: PROGRESS_MS,
     };
