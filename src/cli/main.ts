@@ -78,6 +78,7 @@ const SYNONYMS = new Map([
   ['delete', 'del'],
   ['rm', 'del'],
   ['set', 'put'],
+  ['list', 'get "" --prefix --keys-only'],
   ['ls', 'get "" --prefix --keys-only'],
   ['members', 'member list'],
   ['start', 'server'],

@@ -151,9 +151,11 @@ function restore(adapted: unknown): string {
 
 function unknownFlag(word: string, { flags, server }: Syntax): ConfigError {
   const known = [...Object.keys(flags), ...(server?.FLAGS ?? [])];
+  const name = nameIn(word);
   const mayBeArgument = server === undefined && !word.startsWith('--');
+  const meant = server && name === 'port' ? 'listen-client-urls' : name;
   const advice = mayBeArgument
     ? '; if a key or value begins with "-", put it after "--"'
-    : didYouMean(nameIn(word), known, '--') || '; see --help';
+    : didYouMean(meant, known, '--') || '; see --help';
   return new ConfigError(`unknown flag: ${word.replace(/=.*/s, '')}${advice}`);
 }

@@ -13,8 +13,8 @@ export function didYouMean(given: string, known: Iterable<string>, prefix = ''):
   let advice = '';
   for (const name of known) {
     // If `given` is short, suggest only names that start with the same letter, because two edits
-    // can turn a three-letter word into almost any other three-letter word.
-    if (given.length <= 3 && given[0] !== name[0]) continue;
+    // can turn a short word into an unrelated one, such as `port` into `cors`.
+    if (given.length <= 4 && given[0] !== name[0]) continue;
     // `--config` and `--conf` are close to `--config-file`, although many letters are missing.
     const isShortened =
       given.length > 2 && name.startsWith(given) && LAST_WORD.test(name.slice(given.length));

@@ -435,6 +435,8 @@ test('mistakes in a command line', async () => {
     'delete k': [1, /; did you mean del\?$/m],
     'set k v': [1, /; did you mean put\?$/m],
     ls: [1, /; did you mean get "" --prefix --keys-only\?$/m],
+    list: [1, /; did you mean get "" --prefix --keys-only\?$/m],
+    'get --port 1': [1, /^Error: unknown flag: --port; see --help$/m],
     health: [1, /; did you mean endpoint health\?$/m],
     'grant 60': [1, /; did you mean lease grant\?$/m],
     'member lst': [1, /; did you mean member list\?$/m],

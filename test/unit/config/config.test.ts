@@ -268,6 +268,7 @@ test('rejects each invalid configuration with one line that says what to do', as
     ['--nmae x', /^unknown flag: --nmae; did you mean --name\?$/],
     ['--config x', /^unknown flag: --config; did you mean --config-file\?$/],
     ['--conf x', /did you mean --config-file\?$/],
+    ['--port 1', /did you mean --listen-client-urls\?$/],
     ['--data x', /did you mean --data-dir\?$/],
     ['--listen-peer x', /did you mean --listen-peer-urls\?$/],
     ['--force', /^unknown flag: --force; see --help$/],
