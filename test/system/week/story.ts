@@ -108,8 +108,10 @@ async function stopDuringStart(sandbox: Sandbox, application: Application): Prom
   const service = new Service(sandbox, inContainers({ ...application, ready }));
   try {
     await service.startOnNewHosts(1);
-    service.running[0]?.process.signal('SIGTERM');
+    const [{ process }] = service.running as [Replica];
+    process.signal('SIGTERM');
     await until('SIGTERM has ended the start', () => service.running.length === 0);
+    assert.equal(await process.ended, 0, process.stderr);
   } finally {
     await Promise.all(service.running.map((replica) => replica.kill()));
   }
