@@ -5,6 +5,7 @@
 import type { Client } from '../client/client.js';
 import { ClientError, hasReason } from '../client/errors.js';
 import type { CallOptions } from '../client/types.js';
+import { groupBy } from '../lib/group-by.js';
 import { formatId, hasStarted, shownName } from '../lib/ids.js';
 import { remedyFor } from '../member/status/findings.js';
 import { judge, notAnswering, notStoring, type Verdict } from '../member/status/verdict.js';
@@ -28,6 +29,37 @@ export interface MemberView extends DescribedMember {
   readonly isRunning: boolean;
   /** Why the member's status is missing. */
   readonly error: string;
+}
+
+/** How long the other endpoints may take to answer after one has described the cluster. */
+const OTHER_ENDPOINTS_MS = 1_000;
+
+/**
+ * Like `viewCluster`, but also checks that all endpoints that answer belong to that cluster.
+ *
+ * @throws Failure if they belong to different clusters
+ */
+export async function viewOnlyCluster(globals: Globals) {
+  if (globals.endpoints.length === 1) return viewCluster(globals);
+  const over = new AbortController();
+  const asked = askForStatus(globals, globals.endpoints, { signal: over.signal });
+  try {
+    const view = await viewCluster(globals);
+    setTimeout(() => over.abort(), OTHER_ENDPOINTS_MS).unref();
+    const clusters = groupBy((await asked).answers, ({ answer }) => answer.header.clusterId);
+    if (clusters.size <= 1) return view;
+    const descriptions = [...clusters].map(
+      ([id, answers]) => `${formatId(id)} at ${answers.map(({ endpoint }) => endpoint).join()}`,
+    );
+    throw new Failure(
+      ExitCode.unhealthy,
+      `the endpoints belong to different clusters: ${descriptions.join('; ')}. ` +
+        'Give clients the endpoints of only one cluster. If the members should form one cluster, ' +
+        'see docs/how-to/runbooks.md, "Endpoints of different clusters"',
+    );
+  } finally {
+    over.abort();
+  }
 }
 
 /**

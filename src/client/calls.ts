@@ -20,6 +20,7 @@ import {
   type ChannelStream,
   MOVED,
 } from './channel.js';
+import type { ClusterIds } from './cluster-ids.js';
 import { type Endpoints, MIN_ATTEMPT_MS } from './endpoints.js';
 import {
   aborted,
@@ -116,6 +117,7 @@ export class Calls {
     readonly endpoints: Endpoints,
     private readonly authenticator: Authenticator | undefined,
     private readonly commandTimeoutMs: () => number,
+    private readonly clusterIds: ClusterIds,
   ) {
     this.#timeouts = new Deadlines(clock);
     for (const { channel } of endpoints.all) {
@@ -160,11 +162,11 @@ export class Calls {
       splitsTime: isIdempotent && canFailOver,
       send: async (channel, call) => {
         const shared = get && this.#sharedGets.get(channel)?.get(call, get);
-        if (shared) return withHeader((await shared) as Response);
+        if (shared) return this.#toAnswer((await shared) as Response, channel, call);
         const response = await (method.clientStreams
           ? sendOnStream(channel, call, bytes)
           : channel.unary(call, bytes));
-        return withHeader(method.response.decode(response));
+        return this.#toAnswer(method.response.decode(response), channel, call);
       },
     };
     for (let retries = 0; ; retries++) {
@@ -192,6 +194,15 @@ export class Calls {
         if (timer !== 0) this.#timeouts.delete(timer);
       }
     }
+  }
+
+  /** Records the cluster ID of a response, or fills in an empty header if the server sent none. */
+  #toAnswer<Response>(response: Response, channel: Channel, call: ChannelCall): Answer<Response> {
+    const answer = response as Answer<Response> & { readonly header?: ResponseHeader };
+    if (!('header' in answer)) return answer;
+    if (answer.header === undefined) return { ...answer, header: NO_HEADER };
+    if (call.requireLeader) this.clusterIds.record(channel.endpoint, answer.header.clusterId);
+    return answer;
   }
 
   #reportSilence({ onLate }: CallOptions): number {
@@ -378,14 +389,6 @@ function asMaybeApplied(thrown: unknown): unknown {
   // login or connection.
   const { code, message, cause } = thrown;
   return new ClientError(code, message, { ...thrown, cause, maybeApplied: true });
-}
-
-/** Fills in an empty header if the server sent none. */
-function withHeader<Response>(response: Response): Answer<Response> {
-  const answer = response as Answer<Response> & { readonly header?: ResponseHeader };
-  return 'header' in answer && answer.header === undefined
-    ? { ...answer, header: NO_HEADER }
-    : answer;
 }
 
 /**

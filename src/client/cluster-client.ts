@@ -1,5 +1,6 @@
 import { type Clock, SystemClock, withoutPauses } from '../lib/clock.js';
 import { callChannel } from '../lib/diagnostics.js';
+import type { Logger } from '../lib/logger.js';
 import { is, isObject, rule, type Rules } from '../lib/options.js';
 import { type Random, SystemRandom } from '../lib/random.js';
 import type { Input } from '../rpc/message.js';
@@ -7,6 +8,7 @@ import type { Method } from '../rpc/service.js';
 import { Authenticator, CALL, Calls } from './calls.js';
 import type { Channel, ChannelStream } from './channel.js';
 import { Client } from './client.js';
+import { ClusterIds } from './cluster-ids.js';
 import { defaultTimeout } from './default-timeout.js';
 import { Endpoints } from './endpoints.js';
 import { aborted, checkOptions } from './errors.js';
@@ -40,6 +42,8 @@ export interface ClusterClientOptions {
    * @experimental
    */
   readonly random?: Random;
+  /** Receives the warnings of the client. @internal */
+  readonly logger?: Logger;
 }
 
 /** Validates the option `auth`, which must be a `Login` or a `Token`. */
@@ -67,6 +71,7 @@ export const CLUSTER_CLIENT: Rules<ClusterClientOptions> = {
   auth: AUTH,
   clock: is.object,
   random: is.object,
+  logger: is.object,
 };
 
 /** A client that switches to another member when the member that it uses fails. */
@@ -97,6 +102,7 @@ export class ClusterClient extends Client {
       endpoints,
       auth && new Authenticator(auth),
       defaultTimeout(commandTimeoutMs),
+      new ClusterIds(options.logger),
     );
     this.#watches = new Watches(this.#calls, this.closed);
   }

@@ -1,10 +1,12 @@
 import { REMOTE_CLIENT, RemoteClient } from '../client/remote-client.js';
 import type { TlsOptions } from '../client/tls-options.js';
 import type { Login } from '../client/types.js';
+import { SystemClock } from '../lib/clock.js';
 import { is, type Rules } from '../lib/options.js';
 import { checkArgument, checkOptions } from './arguments.js';
 import { COORDINATOR, type CoordinatorOptions } from './context.js';
 import { type Coordinator, createCoordinator } from './coordinator.js';
+import { coordinatorLogger } from './logger.js';
 
 /** The options of {@link connect}. `defaultTimeoutMs` also applies to the `connect` call itself. */
 export interface ConnectOptions extends CoordinatorOptions {
@@ -49,7 +51,10 @@ export async function connect(options: ConnectOptions): Promise<Coordinator> {
   checkOptions('connect', options, CONNECT);
   const { namespace, defaultTimeoutMs, closeGraceMs, logger, signal, ...connection } = options;
   const coordinator = createCoordinator({
-    client: new RemoteClient(connection),
+    client: new RemoteClient({
+      ...connection,
+      logger: coordinatorLogger(new SystemClock(), logger),
+    }),
     ownsClient: true,
     namespace,
     defaultTimeoutMs,

@@ -38,6 +38,7 @@ export function logIgnoredOptions(config: ServerConfig, member: Member, logger: 
   } else if (initialCluster !== null) {
     const allPeerUrls = (all: readonly InitialMember[]) => all.flatMap(({ peerURLs }) => peerURLs);
     compare('--initial-cluster', allPeerUrls(initialCluster), allPeerUrls(members));
+    warnOfUnknownMembers(initialCluster, member, logger);
   }
   const advertised = toUrls(config.initialAdvertisePeerUrls);
   compare('--initial-advertise-peer-urls', advertised, own.peerURLs);
@@ -51,5 +52,25 @@ export function logIgnoredOptions(config: ServerConfig, member: Member, logger: 
   logger.info(
     { dataDir, ignored },
     'ignoring bootstrap options, because the member is already initialized',
+  );
+}
+
+/**
+ * Warns if `--initial-cluster` names members that this cluster has never had. The option may well
+ * be out of date, so a member that has been removed, renamed or moved causes no warning.
+ */
+function warnOfUnknownMembers(given: readonly InitialMember[], member: Member, logger: Logger) {
+  const members = member.members();
+  const unknown = given.filter(({ name, peerURLs }) =>
+    members.every((known) => known.name !== name && !hasSameUrls(known.peerURLs, peerURLs)),
+  );
+  if (unknown.length <= member.kv().removedMembers.size) return;
+  logger.warn(
+    {
+      unknown: initialClusterText(unknown),
+      stored: initialClusterText(members),
+      remedy: 'see docs/how-to/runbooks.md, "Endpoints of different clusters"',
+    },
+    '--initial-cluster names members that do not belong to the cluster in the data directory',
   );
 }
