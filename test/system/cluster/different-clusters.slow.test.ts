@@ -80,7 +80,7 @@ test('a member does not warn of an --initial-cluster that is merely old', option
   const { id } = await removed.status();
   await member.until('removes its peer', async () => {
     await member.call(methods.memberRemove, { ID: id }).catch(ignoreOutage);
-    return ((await member.call(methods.memberList))['members'] as []).length === 1;
+    return ((await member.call(methods.memberList))['members'] as unknown[]).length === 1;
   });
   await member.terminate();
   member.start();
