@@ -1,4 +1,4 @@
-/* Members that were first started alone stay separate clusters, whatever their options say later. */
+/* Members that were first started alone stay separate clusters, whatever their later options. */
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import { connect } from '../../../src/client.js';
