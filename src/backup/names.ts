@@ -32,14 +32,11 @@ export interface BackupName {
   readonly clusterId: bigint;
   /** The timeline id, or the cluster id if the cluster has no timeline id. */
   readonly timelineId: bigint;
-  /**
-   * The earlier timelines that the backup's timeline supersedes, starting with its parent. Names
-   * from release 0.2.0 list none.
-   */
+  /** The earlier timelines that the backup's timeline supersedes, starting with its parent. */
   readonly after: readonly bigint[];
   /**
    * The index of the last applied entry. The revision alone cannot order backups, because changes
-   * to users and leases do not increase it. The index is 0 in names from release 0.2.0.
+   * to users and leases do not increase it. A name without an index has the index 0.
    */
   readonly index: number;
   readonly revision: number;
@@ -55,8 +52,8 @@ export function isBackupName(name: string): boolean {
 /**
  * Formats a name such as
  * `n1-20261128T101500Z-c8f2a18194e3a8c32-h5d1c07e2b9a4-a7e03b2c9d1f5-e977-r1234.db`. Between the
- * time and the revision, the only letters used are `a` to `f` and `h`, because earlier releases
- * accept no other letters there.
+ * time and the revision, the only letters used are `a` to `f` and `h`, because the parser
+ * accepts no other letters there.
  */
 export function formatBackupName(name: BackupName): string {
   return [
@@ -71,8 +68,8 @@ export function formatBackupName(name: BackupName): string {
 }
 
 /**
- * The name that `snapshot save` generates. A backup from etcd or from release 0.2.0 does not record
- * its timeline, so its name contains only the time.
+ * The name that `snapshot save` generates. If a backup does not record its timeline, like one from
+ * etcd, its name contains only the time.
  */
 export function nameForBackup(time: number, backup: EtcdBackup): string {
   const origin = backup.origin();
@@ -163,7 +160,7 @@ export function candidatesAmong<T extends { readonly name: string; readonly modi
 
 /**
  * Orders the backups of one timeline, oldest data first. Comparing the times is needed only for
- * backups from release 0.2.0, whose names have no index.
+ * names without an index.
  */
 function byData(a: BackupName, b: BackupName): number {
   return a.revision - b.revision || a.index - b.index || a.time - b.time;

@@ -80,12 +80,6 @@ const DEFAULT_FOR_ZERO = [
 /** Cipher suites that Go still has, and OpenSSL does not. */
 const OBSOLETE_SUITE = /^TLS_\w+_WITH_(3DES|RC4)_/;
 
-/**
- * The former name of `--allow-bootstrap`. It is an error even in the environment, where an unknown
- * name causes only a warning, because ignoring it would allow a bootstrap.
- */
-const RENAMED_FLAG = 'allow-founding';
-
 const BOOLEANS = new RegExp(
   '^(debug|discovery-insecure-.*|enable-(?!v2v3).*|initial-election-tick-advance|memory-mlock|' +
     'next-.*|socket-reuse-.*|stop-.*|txn-.*)$',
@@ -104,7 +98,6 @@ export const unsupportedFlags: readonly string[] = [...ignored.keys(), ...reject
  */
 export function isUnsupportedBoolean(flag: string): boolean | undefined {
   const name = currentName(flag);
-  if (name === RENAMED_FLAG) return true;
   return unsupportedFlags.includes(name) ? BOOLEANS.test(name) : undefined;
 }
 
@@ -135,11 +128,6 @@ function reasonToIgnore(
   { text, place }: Given,
   given: ReadonlyMap<string, Given>,
 ): string | null {
-  if (flag === RENAMED_FLAG) {
-    throw new ConfigError(
-      `${place} was renamed: use allow-bootstrap, or RAFTKV_ALLOW_BOOTSTRAP in the environment`,
-    );
-  }
   if (text === '0' && DEFAULT_FOR_ZERO.includes(flag)) return '0 selects the default';
   const isByRevision = given.get('auto-compaction-mode')?.text === 'revision';
   if (flag === 'auto-compaction-retention' && isByRevision && /^[\d.]+[hms]/.test(text)) {

@@ -57,12 +57,6 @@ const USER = is.defined(
   ),
 );
 
-/** Without an error, a listener of such an event would silently never be called. */
-const REMOVED_EVENTS = new Map([
-  ['leader', 'to select one process for some work, use coordinator.lead'],
-  ['membership', 'read node.status().members, or the log'],
-]);
-
 const READY_TIMEOUT_MS = 30_000;
 const METRICS_TIMEOUT_MS = 5_000;
 /**
@@ -107,10 +101,6 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
     this.#shared = shared;
     link.isWorking = () => this.#closings().some(({ hasFiniteWork }) => hasFiniteWork);
     link.on('failed', (error) => this.#onFailed(error));
-    (this as EventEmitter).on('newListener', (event: string) => {
-      const advice = REMOVED_EVENTS.get(event);
-      if (advice) throw new ConfigError(`the event ${event} was removed; ${advice}`);
-    });
   }
 
   /** The name of the member. */

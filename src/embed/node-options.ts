@@ -202,7 +202,7 @@ function unknownOption(prefix: string, name: string): ConfigError {
   ];
   const hint =
     meant && SERVER_KEYS.has(meant.flag)
-      ? `; it has moved to server: { '${meant.flag}': ... }`
+      ? `; pass it as server: { '${meant.flag}': ... }`
       : didYouMean(meant ? optionName(meant.key) : prefix + name, known);
   return new ConfigError(`${prefix}${name} is not an option of startNode${hint}`);
 }

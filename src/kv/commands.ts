@@ -47,10 +47,7 @@ export const SETTINGS_VERSION = 5;
 /** From this version on, all members know the alarm DIVERGED. */
 export const DIVERGED_ALARM_VERSION = 5;
 
-/**
- * The command version of release 0.2.0. A cluster that this build creates starts at this command
- * version. This build cannot apply commands of an earlier version.
- */
+/** A new cluster starts at this command version. This build cannot apply earlier commands. */
 export const FIRST_COMMAND_VERSION = 4;
 
 const KINDS: ReadonlySet<number> = new Set(Object.values(CommandKind));

@@ -157,8 +157,7 @@ function lineageAfter(parent: TimelineRecord, cause: TimelineCause): Partial<Tim
  * @param nowMs milliseconds since 1970
  */
 export function raisedRevision(known: number, nowMs: number, logger: Logger): number {
-  // Release 0.2.0 used the Unix time in microseconds as the new revision. If `known` is large
-  // enough to have come from that release, keep using microseconds.
+  // Stored data can have revisions that count microseconds since 1970. These must keep rising too.
   const scaled =
     known < LONG_REVISION ? (nowMs - EPOCH_MS) * (MAX_WRITES_PER_SECOND / 1000) : nowMs * 1000;
   const revision = Math.floor(scaled);

@@ -11,14 +11,19 @@ export function lowestVersion(versions: readonly [string, ...string[]]): string 
 }
 
 /**
- * Whether version `one` is lower than version `other`. This function avoids `localeCompare`, whose
- * first call loads megabytes of collation data.
+ * Whether `version` is lower than `other`. A release candidate such as `1.0.0-rc.4` is lower than
+ * its release. This function avoids `localeCompare`, whose first call loads megabytes of data.
  */
-export function isBelow(one: string, other: string): boolean {
-  const numbers = (version: string) =>
-    /^\d+\.\d+\.\d+/.exec(version)?.[0].split('.').map(Number) ?? [-1, -1, -1];
-  const differences = numbers(one).map((number, place) => number - numbers(other)[place]!);
+export function isBelow(version: string, other: string): boolean {
+  const otherNumbers = versionNumbers(other);
+  const differences = versionNumbers(version).map((number, index) => number - otherNumbers[index]!);
   return (differences.find((difference) => difference !== 0) ?? 0) < 0;
+}
+
+function versionNumbers(version: string): number[] {
+  const [, major = -1, minor = -1, patch = -1, candidate = Number.MAX_SAFE_INTEGER] =
+    /^(\d+)\.(\d+)\.(\d+)(?:-rc\.(\d+))?/.exec(version) ?? [];
+  return [major, minor, patch, candidate].map(Number);
 }
 
 /** Removes the patch number from a version: `3.7.0` becomes `3.7`. */
@@ -37,7 +42,7 @@ export const ETCD_VERSION = '3.7.5';
 export const ETCD_CLUSTER_VERSION = `${withoutPatch(ETCD_VERSION)}.0`;
 
 /** The oldest release that can share a cluster with this build (docs/decisions/0026). */
-export const OLDEST_PEER_VERSION = '0.4.0';
+export const OLDEST_PEER_VERSION = '1.0.0-rc.4';
 
 /** What `--version` prints. The first two lines have the format of `etcdctl version`. */
 export function versionText(): string {

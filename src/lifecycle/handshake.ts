@@ -54,7 +54,7 @@ export class MemberHandshake implements Handshake {
 
   introduce(toId: bigint, isForEntries: boolean): Introduction {
     const credentials = this.parts.identity.credentialsFor(toId);
-    return { ...credentials, toId, version: VERSION, isForEntries, skipsVersion1: true };
+    return { ...credentials, toId, version: VERSION, isForEntries };
   }
 
   async answer(theirs: Introduction, caller: Caller): Promise<HandshakeAnswer> {
@@ -115,7 +115,7 @@ export class MemberHandshake implements Handshake {
     if (isBelow(theirs.version, OLDEST_PEER_VERSION)) {
       return mismatch(
         `a member runs raftkv ${shortText(theirs.version)}, which cannot share a cluster with ` +
-          `${VERSION}; upgrade one release at a time, until all members run ${OLDEST_PEER_VERSION}`,
+          `${VERSION}; upgrade all members to ${OLDEST_PEER_VERSION} first`,
       );
     }
     const [own, caller, wanted] = [memberId, fromId, toId].map(formatId);

@@ -246,7 +246,7 @@ function toInitialMember({ id, peerURLs }: Pick<MemberRecord, 'id' | 'peerURLs'>
     peerURLs,
     clientURLs: [],
     isLearner: false,
-    // The other initial members may run the previous release, and must create the same record.
+    // The other initial members may run another release, and must create the same record.
     commandVersion: FIRST_COMMAND_VERSION,
     management: { isTemporary: true, isStopping: false },
   };

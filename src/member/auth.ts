@@ -88,8 +88,7 @@ export class MemberAuth {
    * current ones. Its sender must then catch up and check the permission again. It repeats the
    * request with the version 0, so that frequent changes of the users cannot hold it up.
    *
-   * @param version the sender's `AuthView.version`. It is 0 if the request needs no permission, or
-   *   if the sender is older than 1.0.0-rc.4
+   * @param version the sender's `AuthView.version`. It is 0 if the request needs no permission
    */
   isOutdated(version: number): boolean {
     if (version === 0) return false;

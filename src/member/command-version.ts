@@ -20,9 +20,7 @@ export function requireUpToDate(used: number, understood = COMMAND_VERSION): voi
 }
 
 /**
- * Like `requireUpToDate`, but also throws if the version is too old. This can happen with data
- * written by 0.2.0. That release records command version 1 until two conditions are met: all
- * initial members have started, and this member has received the cluster's data.
+ * Like `requireUpToDate`, but also throws if the version is too old.
  *
  * @throws MemberError MEMBER_OUTDATED, MEMBER_CLUSTER_OUTDATED
  */
@@ -32,8 +30,7 @@ export function requireSupported(used: number, understood?: number): void {
   throw new MemberError(
     'MEMBER_CLUSTER_OUTDATED',
     `the cluster uses commands of version ${used}, but this build needs at least version ` +
-      `${FIRST_COMMAND_VERSION}: start this member with raftkv 0.2.0, and start or remove the ` +
-      'members that have never run. Upgrade to 0.3.0 when the metric raftkv_command_version ' +
-      `of this member is ${FIRST_COMMAND_VERSION}. The data of this member are intact`,
+      `${FIRST_COMMAND_VERSION}: see docs/how-to/upgrade.md, "From an older build". ` +
+      'The data of this member are intact',
   );
 }

@@ -89,7 +89,6 @@ export class Repair {
       unappliedEntries: consensus.log.lastIndex - consensus.lastApplied,
       missing: listNames((id) => !survivors.has(id) && hasVote(configuration, id)),
       survivors: listNames((id) => survivors.has(id)),
-      outdated: [],
       betterEndpoints: [],
       gaps: this.gaps,
       ...this.#judge(survivors, rival),

@@ -131,12 +131,12 @@ export const MAX_TERM_HISTORY = 64;
 export type AppendEntriesArgs = Omit<wire.AppendEntriesArgs, 'records'> & {
   readonly entries: readonly LogEntry[];
 };
-export type AppendEntriesReply = Omit<wire.AppendEntriesReply, 'hasFollowerCommit'>;
-export type ForwardProposalsArgs = Omit<wire.ForwardProposalsArgs, 'usesReserve'>;
 export type InstallSnapshotArgs = Omit<wire.InstallSnapshotArgs, 'snapshot'> & {
   readonly snapshot: SnapshotMarker;
 };
 export type {
+  AppendEntriesReply,
+  ForwardProposalsArgs,
   ForwardedRequest,
   ForwardedResponse,
   ForwardProposalsReply,

@@ -9,8 +9,8 @@ import type { Raft } from './raft.js';
 import { bestSuccessor } from './rpc/timeout-now.js';
 
 /**
- * A member is in an outage after this many election timeouts without a leader. That is enough for an
- * election in which the first vote is split.
+ * A member is in an outage after this many election timeouts without a leader. That is enough for
+ * an election in which the first vote is split.
  */
 const OUTAGE_TIMEOUTS = 3;
 
@@ -80,7 +80,7 @@ export class RaftStatus {
     return this.msUntilOutage <= 0;
   }
 
-  /** `isInOutage` stays false for at least this long. */
+  /** `isInOutage` stays false for at least this long. Zero or negative during an outage. */
   get msUntilOutage(): number {
     return OUTAGE_TIMEOUTS * this.#raft.options.electionTimeoutMs - this.leaderlessMs;
   }

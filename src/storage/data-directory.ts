@@ -17,7 +17,7 @@ export const ETCD_PROXY = 'proxy';
  * as when kubeadm runs without its patches.
  */
 export async function keepEtcdOut(dataDir: string): Promise<void> {
-  // 1.0.0-rc.3 wrote a file here, so scripts that copy etcd's folder succeeded without any data.
+  // A file with this name would let scripts that copy etcd's folder succeed without any data.
   const former = join(dataDir, ETCD_FOLDER);
   if ((await stat(former).catch(nullIfMissing))?.isFile()) await rm(former);
   const path = join(dataDir, ETCD_PROXY);

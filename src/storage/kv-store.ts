@@ -39,8 +39,7 @@ const SUMS_KEY = Buffer.of(0xfe);
 const SUM_BYTES = 4;
 /**
  * The offset of the `upload` table's sum in the buffer that holds one sum per table. When that sum
- * is 0, it is left out of the database and of snapshots, for compatibility with release 0.2.0,
- * which has no `upload` table.
+ * is 0, it is left out of the database and of snapshots. A missing sum is therefore read as 0.
  */
 const UPLOAD_SUM_AT = TABLES.indexOf('upload') * SUM_BYTES;
 

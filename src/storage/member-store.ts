@@ -71,8 +71,7 @@ export async function hasIncompleteRestore(disk: MarkerDisk): Promise<boolean> {
 async function readAnyMarker(disk: MarkerDisk): Promise<MemberMarker | null> {
   const content = await readJsonFile<MemberMarker & { readonly format: number }>(disk, MEMBER_FILE);
   if (content === null) {
-    // Earlier builds named the file member.json. A directory that contains member.json must not be
-    // mistaken for an empty directory.
+    // A directory with member.json has an unsupported format, and must not count as empty.
     if (await disk.readFile('member.json')) throw earlierFormat(disk.path);
     return null;
   }

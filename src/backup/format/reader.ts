@@ -197,8 +197,8 @@ export class EtcdBackup {
   }
 
   /**
-   * Returns the record that identifies the backup's cluster and timeline. Backups from etcd and
-   * from release 0.2.0 have no such record.
+   * Returns the record that identifies the backup's cluster and timeline, or undefined if it has
+   * none, like a backup from etcd.
    */
   origin(): BackupOrigin | undefined {
     const record = this.#value('meta', ORIGIN_KEY);

@@ -66,8 +66,7 @@ export function buildOffer(backupDir: Listing, restoreFrom: Listing = NOTHING): 
       'specify the backup to restore with --restore-from';
     return { ...offer, backup: undefined, problem: first ? `${first} ${noOther}` : problem };
   }
-  const backup = { location, isNamed, time: 0, series: '', revision: 0 };
-  return { ...offer, backup, problem: backupDir.problem };
+  return { ...offer, backup: { location, isNamed }, problem: backupDir.problem };
 }
 
 /** Shortens a list of backups by omitting those that cannot affect which backup is restored. */

@@ -66,7 +66,7 @@ export interface Gap {
   readonly to: number;
 }
 
-/** Release 0.4.0 writes none of the optional fields. */
+/** A stored cursor can lack the optional fields. */
 export interface Cursor extends Position {
   readonly clusterId: string;
   /** The host that has written the cursor. */
@@ -290,7 +290,7 @@ function parseStored<T>(kv: KeyValue, required: readonly string[]): Stored<T> {
 }
 
 function revive(field: string, value: unknown): unknown {
-  // Earlier releases have stored the `message` of an error even if it was not a string.
+  // A stored error is not always a string.
   if (field === 'error' && typeof value !== 'string') return JSON.stringify(value);
   return DATE_FIELDS.includes(field) ? toDate(String(value)) : value;
 }

@@ -25,8 +25,6 @@ import { type JobStatus, readJobStatus } from './job-status.js';
  * next, job-runner.ts carries that out, and job-attempt.ts calls the application's work.
  */
 
-const RENAMED = { timeoutMs: 'maxRunMs', overlap: "catchUp: 'latest' or 'all'" };
-
 const TICK = rule('a valid Date', (value) => isDate(value) && !isNaN(value.getTime()));
 
 /** This replica's participation in a job. It runs ticks until it is closed. */
@@ -43,9 +41,6 @@ export class Job implements AsyncDisposable {
     work: (run: JobRun) => unknown,
     options: JobOptions = {},
   ) {
-    for (const [old, replacement] of Object.entries(RENAMED)) {
-      if (old in Object(options)) throw badArgument(`option ${old} of job is now ${replacement}`);
-    }
     checkCall('job', { name, work }, options, JOB);
     this.#runner = new JobRunner(context, name, work, toPolicy(schedule, options));
     this.#context = untilClosed(context);

@@ -204,7 +204,7 @@ function waitForOtherClient(wait: Wait, key: string, revision: number, ttlMs: nu
   });
 }
 
-/** Keeps a record that was written with a `keepMs`, which release 0.4.0 had by default. */
+/** Makes a record permanent that was written with a `keepMs`. */
 async function removeExpiry(operation: Operation, { key, modRevision }: KeyValue): Promise<void> {
   const txn = { compare: [isModifiedAt(key, modRevision)], success: [opPut(key, DONE)] };
   await operation

@@ -21,10 +21,7 @@ export const RUN_KEYS = `${RESERVED}job/active/runs/`;
 
 /** The value that `once` writes to its key when the work is done. */
 export const DONE = 'done';
-/**
- * Matches every lease ID that the current version of raftkv generates, and almost every lease ID
- * that etcd or raftkv 0.2.0 generates.
- */
+/** Matches every lease ID that raftkv generates, and almost every one that etcd generates. */
 const CHOSEN_LEASE_ID = /^[1-9a-f][0-9a-f]{13,15}$/;
 /** Matches any lease ID, formatted as by Go's %x. */
 const ANY_LEASE_ID = /^-?[1-9a-f][0-9a-f]{0,15}$/;
@@ -33,8 +30,7 @@ const CONCURRENT_READS = 32;
 /**
  * The keys of a read-write lock named `x` have the same form as the keys of plain locks named
  * `x/read` and `x/write`. To tell them apart, each kind of lock stores one of these two values in
- * its keys. Keys written by etcd's Go client or by raftkv 0.2.0 have neither value, so they are
- * treated as belonging to both kinds of lock.
+ * its keys. A key with neither value, such as one from etcd's Go client, belongs to both kinds.
  */
 export const READ_WRITE_LOCK_VALUE = '@raftkv/read-write-lock';
 export const PLAIN_LOCK_VALUE = '@raftkv/lock';

@@ -24,8 +24,8 @@ export async function keepLogs(location: string, manifest: Buffer): Promise<void
   const { logNumber, lastSequence } = recoveryPoint(manifest);
   // LevelDB refuses an incomplete MANIFEST, and removes nothing.
   if (logNumber < 0) return;
-  // An earlier release may have run since a recovery was interrupted, and has ignored the kept
-  // logs. If its writes have reached a table, the kept logs would undo them.
+  // A program that ignores the kept logs may have opened the database since a recovery was
+  // interrupted. If its writes have reached a table, the kept logs would undo them.
   let keptSequence = 0;
   for await (const batch of keptBatches(location)) {
     keptSequence = Math.max(keptSequence, lastSequenceOf(batch));

@@ -6,7 +6,7 @@ import * as current from '../../../src/etcd.js';
 import { thisProcess } from '../../../src/lib/this-process.js';
 import { until } from '../../support/until.js';
 import { Cluster } from '../../system/cluster/harness.js';
-import { every, Log } from '../../unit/coordination/support.js';
+import { Log } from '../../unit/coordination/support.js';
 
 const TICK_MS = 200;
 
@@ -24,8 +24,7 @@ export function upgradeJobs(directory: string): void {
       const client = new library.RemoteClient({ endpoints: cluster.endpoints });
       const coordinator = library.createCoordinator({ client, ownsClient: true, logger, process });
       await coordinator.status();
-      const schedule = library === current ? { everyMs: TICK_MS } : every(TICK_MS);
-      coordinator.job('j', schedule, ({ tick }) => ticks.push(tick.getTime()));
+      coordinator.job('j', { everyMs: TICK_MS }, ({ tick }) => ticks.push(tick.getTime()));
       return coordinator;
     };
     const untilMoreTicks = (wanted = ticks.length + 5) =>

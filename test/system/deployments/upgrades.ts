@@ -11,8 +11,9 @@ import { Release } from './release.js';
 import { assertReplaced, plainRequests } from './support.js';
 import { writeUmbrella } from './umbrella.js';
 
-const RELEASE_0_3_0 = '2344e53113bbb0b304ca72cc62d53f3fb2cdc430';
-const RELEASE_0_4_0 = '6b80f53347fba8a15024d6b7a70acd5462a84aaa';
+/** 1.0.0-rc.4, and a commit of 1.0.0-rc.3. */
+const PREVIOUS_RELEASE = '97cad35cc846a3c92802f1023becb3bf8ad72bfe';
+const TOO_OLD_RELEASE = '86b26bc8d5231a0befd5c88cb0dfcea1c8059764';
 /** It passes the check of the configuration, but no pod has this address. */
 const CANNOT_LISTEN = '--set options.listen-peer-urls=http://192.0.2.7:2380';
 /** Longer than the updater waits before it replaces a pod that is down. */
@@ -237,7 +238,7 @@ describe('twice within another chart', () => {
 });
 
 const skip =
-  !succeeds(`git cat-file -e ${RELEASE_0_3_0}`) && 'this clone lacks the earlier releases';
+  !succeeds(`git cat-file -e ${TOO_OLD_RELEASE}`) && 'this clone lacks the earlier releases';
 
 describe('from the charts of earlier releases', { skip }, () => {
   /** The pods run the present program. */
@@ -247,9 +248,9 @@ describe('from the charts of earlier releases', { skip }, () => {
     await release.run(`helm install raftkv ${archive} --create-namespace --set ${values}`);
   }
 
-  test('0.4.0 keeps its members', async () => {
+  test('the previous release keeps its members', async () => {
     const release = new Release('previous');
-    await install(release, RELEASE_0_4_0, 'image.tag=previous');
+    await install(release, PREVIOUS_RELEASE, 'image.tag=previous');
     const earlier = await release.settled();
     const { pods } = release;
     await upgrade(release);
@@ -257,9 +258,9 @@ describe('from the charts of earlier releases', { skip }, () => {
     assert.deepEqual(stopped(pods), pods);
   });
 
-  test('0.3.0 is refused', async () => {
+  test('an older release is refused', async () => {
     const release = new Release('earlier');
-    await install(release, RELEASE_0_3_0, 'replicas=0');
-    await assert.rejects(upgrade(release), /chart raftkv-0\.3\.0; .* to 0\.4\.0 first/);
+    await install(release, TOO_OLD_RELEASE, 'replicas=0');
+    await assert.rejects(upgrade(release), /chart raftkv-1\.0\.0-rc\.3; .* to 1\.0\.0-rc\.4 first/);
   });
 });

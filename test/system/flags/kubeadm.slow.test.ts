@@ -108,7 +108,7 @@ test('etcd cannot start in a directory that raftkv has used or restored', option
   }
 
   const etcdFolder = join(used.dataDir, 'member');
-  await t.test('a member removes the file that 1.0.0-rc.3 wrote', async () => {
+  await t.test('a member removes a file with the name of the folder of etcd', async () => {
     rmSync(join(used.dataDir, 'proxy'));
     writeFileSync(etcdFolder, '');
     await (await serving(used)).kill();

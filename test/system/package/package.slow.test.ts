@@ -458,7 +458,7 @@ function bytesOnDisk(folder: string): number {
   return sizes.reduce((sum, size) => sum + Math.ceil(size / 4096) * 4096, 4096);
 }
 
-// Release 0.2.0 had 86 packages and 58 MiB. Raise a limit only for something that users need.
+// Raise a limit only for something that users need.
 test('an installation stays small', (t) => {
   const { packages } = JSON.parse(readFileSync(join(root, 'package-lock.json'), 'utf8')) as {
     packages: Record<string, { dev?: boolean }>;

@@ -13,7 +13,7 @@ const NAME = 'n-1-20260102T120000Z-c00000000000000ab-h5d-r42.db';
 const open = (path: string) => openBackupStore(path, null, new AbortController().signal);
 const content = () => withHash(Readable.from([Buffer.alloc(512)]));
 
-test('a backup name contains the member, the time, the timelines and the position, including a name from 0.2.0', () => {
+test('a backup name contains the member, the time, the timelines and the position, and may lack the index', () => {
   const time = Date.UTC(2026, 0, 2, 12);
   const ids = { clusterId: 0xabn, timelineId: 0x5dn };
   const parsed = { member: 'n-1', time, ...ids, after: [], index: 0, revision: 42 };
@@ -22,7 +22,7 @@ test('a backup name contains the member, the time, the timelines and the positio
   const name = formatBackupName({ ...child, time: time + 999 });
   assert.equal(name, NAME.replace('-r42', '-aa1-ae2-e7-r42'));
   assert.deepEqual(parseBackupName(`s3://b/${name}.age`), child);
-  // The pattern of 0.2.0.
+  // The oldest pattern that must still match.
   assert.match(name, /Z-c[0-9a-fh-]+-r\d+\.db$/);
   for (const other of [`${NAME}.part`, NAME.replace('0102', '1302'), 'backup.db']) {
     assert.equal(parseBackupName(other), null);

@@ -324,7 +324,7 @@ for (const [limits, reason] of [
   });
 }
 
-test('a cluster with a member of 0.2.0 refuses a restore', async (t) => {
+test('a cluster with a member of command version 4 refuses a restore', async (t) => {
   const { member } = await startLeader(t, { tuning: { commandVersion: FIRST_COMMAND_VERSION } });
   await assert.rejects(write(member, CommandKind.restore, RestoreRequest.encode({ id: 1n })), {
     code: 'KV_NOT_CAPABLE',

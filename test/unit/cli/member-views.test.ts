@@ -22,7 +22,7 @@ const added: Sketch = { ...learner, ...dead, name: '' };
 function cluster(...sketches: readonly Sketch[]): MemberView[] {
   return sketches.map((sketch, position) => {
     const id = BigInt(position + 1);
-    const status = sketch.isDead ? undefined : { leaderId: 1n, version: '0.3.0', ...sketch };
+    const status = sketch.isDead ? undefined : { leaderId: 1n, version: '1.0.0', ...sketch };
     const fields = { id, name: `n${id}`, peerUrls: [`http://h${id}:2380`], status, ...sketch };
     const member = DescribedMember.decode(DescribedMember.encode(fields));
     return { ...member, endpoint: '', isRunning: !sketch.isDead, error: '' };
@@ -123,14 +123,14 @@ test('finds members that do not answer, lag behind, or differ', () => {
   assert.deepEqual(problems(ahead, ahead, { appliedIndex: 3_999 }), [
     'LAGGING: n3 is 5001 entries behind',
   ]);
-  assert.deepEqual(problems({}, {}, { version: '0.4.0' }), [
-    'VERSIONS_DIFFER: members have different versions: 0.3.0, 0.4.0',
+  assert.deepEqual(problems({}, {}, { version: '1.1.0' }), [
+    'VERSIONS_DIFFER: members have different versions: 1.0.0, 1.1.0',
   ]);
   assert.deepEqual(codes({ secondClusterUrl: 'http://other:2380' }), ['SECOND_CLUSTER']);
   assert.deepEqual(problems({ divergedIds: [1n, 255n] }), ['DIVERGED: alarm DIVERGED at ff, n1']);
 });
 
-test('passes on the errors of a member of 0.3.0, which has no findings', () => {
+test('passes on the errors of a member of etcd, which has no findings', () => {
   assert.deepEqual(problems({ errors: ['alarm:CORRUPT'] }), ['REPORTED_ERROR: n1: alarm:CORRUPT']);
 });
 
@@ -241,7 +241,7 @@ test('the tolerance counts only voters that a possible leader can reach', () => 
   const lacks = (...disconnectedIds: bigint[]) => ({ disconnectedIds, uptimeSeconds: 60 });
   for (const [views, state, tolerance] of [
     [cluster(lacks(), lacks(3n), lacks(2n)), 'degraded', 0],
-    // Release 0.4.0 does not report its connections.
+    // It is enough that one end reports the missing connection.
     [cluster(lacks(), lacks(), lacks(2n)), 'degraded', 0],
     [cluster(lacks(), lacks(3n), { uptimeSeconds: 0 }), 'healthy', 1],
     [cluster(lacks(), lacks(), lacks(4n), { ...lacks(3n), ...learner }), 'healthy', 1],

@@ -1,12 +1,9 @@
 import assert from 'node:assert/strict';
-import { writeFileSync } from 'node:fs';
 import { hostname } from 'node:os';
-import { join } from 'node:path';
 import { test } from 'node:test';
 import { openPeerSecret } from '../../../src/config/peer-secret.js';
 import { nodeConfig } from '../../../src/embed/node-options.js';
 import { silentLogger } from '../../../src/lib/logger.js';
-import { temporaryDirectory } from '../storage/fixtures.js';
 import { loadConfig } from './load.js';
 
 const load = (flags: string) =>
@@ -75,24 +72,4 @@ test('the option `cluster` of an embedded node has its own names in errors', asy
   assert.throws(() => configOf({ discover: [] }), /cluster\.discover: expected host:port/);
   assert.throws(() => configOf({ discover: 'a:1', voter: 1 }), /did you mean voters/);
   assert.throws(() => configOf({ discover: 'a:1', voters: 0 }), /cluster\.voters: expected/);
-});
-
-test('the former name of allow-bootstrap is an error that names the new one', async (t) => {
-  const file = join(await temporaryDirectory(t), 'raftkv.yaml');
-  writeFileSync(file, 'allow-founding: false');
-  const sources = [
-    { args: ['--allow-founding=false'] },
-    { args: ['--allow-founding'] },
-    { args: [`--config-file=${file}`] },
-    { environment: { RAFTKV_ALLOW_FOUNDING: 'false' } },
-    { environment: { ETCD_ALLOW_FOUNDING: 'false' } },
-  ];
-  for (const source of sources) {
-    await assert.rejects(
-      loadConfig({ args: [], environment: {}, stderrIsTerminal: false, ...source }),
-      /allow.founding was renamed: use allow-bootstrap, or RAFTKV_ALLOW_BOOTSTRAP/i,
-    );
-  }
-  const cluster = { discover: 'localhost:1', allowFounding: false };
-  assert.throws(() => nodeConfig({ cluster }), /cluster\.allowFounding is not an option/);
 });

@@ -151,14 +151,6 @@ test('a test cluster rejects unknown options too', async () => {
   assert.throws(() => cluster.coordinator(0, UNKNOWN), { code: 'COORDINATION_BAD_ARGUMENT' });
 });
 
-test('a renamed option of job names its replacement', async () => {
-  const { coordinator } = (await world()).join();
-  assert.throws(
-    () => coordinator.job('j', () => null, work, { timeoutMs: 1 } as never),
-    /is now maxRunMs/,
-  );
-});
-
 test('a key of the wrong type is an error that names the method', async () => {
   const { coordinator } = (await world()).join();
   for (const method of ['get', 'put', 'delete', 'update', 'register'] as const) {

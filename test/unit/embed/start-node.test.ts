@@ -69,9 +69,12 @@ test('rejects options that are unknown or do not fit together', async () => {
     [{ logLevel: 'debug' }, /^logLevel is not an option of startNode/],
     [{ cluster: { discover: 'localhost:1' }, voters: 1 }, /^voters is not .* cluster\.voters\?$/],
     [{ server: { 'cert-file': 'a' } }, /^server.cert-file needs server.key-file$/],
-    [{ backupIntervalMs: 5 }, /^backupIntervalMs .* moved to server: { 'backup-interval': ... }$/],
+    [
+      { backupIntervalMs: 5 },
+      /^backupIntervalMs .* pass it as server: { 'backup-interval': ... }$/,
+    ],
     // @ts-expect-error The compiler rejects the name too.
-    [{ server: { unsafeNoFsync: true } }, /moved to server: { 'unsafe-no-fsync': ... }$/],
+    [{ server: { unsafeNoFsync: true } }, /pass it as server: { 'unsafe-no-fsync': ... }$/],
     // @ts-expect-error The compiler rejects the name too.
     [{ server: { 'backup-dri': 'a' } }, /did you mean server.backup-dir\?$/],
     // @ts-expect-error The compiler rejects the name too.
@@ -315,11 +318,6 @@ test('says what to pass if there are no options', async () => {
       message: /such as { dataDir/,
     });
   }
-});
-
-test('refuses a listener for an event that was removed', async () => {
-  const node = await start();
-  assert.throws(() => node.on('leader' as 'failed', () => {}), /use coordinator.lead/);
 });
 
 /** Has the methods of Nest's logger, which need `this`. */

@@ -19,9 +19,9 @@ test('a raised revision has at most 14 digits until 2056', () => {
   assert.ok(raised(raised(0, NOW), Date.UTC(2056, 0, 1)) < 10 ** 14);
 });
 
-test('a cluster with the revisions of 0.2.0 stays above what 0.2.0 would have restored', () => {
-  const [backedUp, restoredBy020] = [NOW * 1000, (NOW + 60_000) * 1000];
-  assert.ok(raised(backedUp, NOW + 61_000) > restoredBy020 + 99_999);
+test('revisions that count microseconds stay above those of an earlier restore', () => {
+  const [backedUp, restored] = [NOW * 1000, (NOW + 60_000) * 1000];
+  assert.ok(raised(backedUp, NOW + 61_000) > restored + 99_999);
 });
 
 test('a clock that is behind raises the revision too, with a warning', () => {
@@ -48,7 +48,7 @@ test('an own backup with jobs raises the revision by a billion, but not beyond t
   assert.equal(after(raised(0, nowMs - 60_000)), raised(0, nowMs));
 });
 
-test('the announced revision allows for a member of 0.4.0, which uses its clock', () => {
+test('the announced revision allows for a member that does not know the timeline of the backup', () => {
   const backup = { revision: 3, timelineId: 7n, hasJobs: false } as Census;
   const announced = (other: object) => {
     const members = [{ status: { ownTimelineIds: [7n] } }, other];
@@ -56,5 +56,5 @@ test('the announced revision allows for a member of 0.4.0, which uses its clock'
     return expectedRevision(5, response.members, backup, NOW);
   };
   assert.equal(announced({ name: 'down' }), 100);
-  assert.equal(announced({ status: { version: '0.4.0' } }), raised(0, NOW));
+  assert.equal(announced({ status: { ownTimelineIds: [8n] } }), raised(0, NOW));
 });

@@ -32,7 +32,7 @@ function running(voters: number, ...options: number[]) {
   return cluster;
 }
 
-test('records no zone and no setting while a member runs 0.2.0', () => {
+test('records no zone and no setting while a member has command version 4', () => {
   const { table, start } = clusterOf(3);
   start(1, { zone: 'a', votersOption: 3 });
   start(2, { zone: 'b', votersOption: 3 });
@@ -43,7 +43,7 @@ test('records no zone and no setting while a member runs 0.2.0', () => {
   );
 });
 
-test('applies the entry that raises the version as 0.2.0 does, which stops only after it', () => {
+test('applies the entry that raises the version as a member of version 4 does, which stops only after it', () => {
   const { table, start } = clusterOf(1);
   assert.equal(start(1, { zone: 'a', votersOption: 1 }), 0);
   assert.deepEqual([table.commandVersion, table.get(1n)?.zone], [5, '']);

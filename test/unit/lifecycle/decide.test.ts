@@ -52,7 +52,7 @@ test('a member does not bootstrap a cluster that runs command version 1', () => 
   assert.throws(() => decideBeside(STATIC, outdated), { code: 'MEMBER_CLUSTER_OUTDATED' });
 });
 
-test('one member of 0.2.0 without the data of the cluster does not make it outdated', () => {
+test('one member with command version 1 and no data does not make the cluster outdated', () => {
   const answers = [member('b', { commandVersion: 1 }), member('c')];
   assert.equal(decideBeside(STATIC, answers).kind, 'bootstrap');
 });

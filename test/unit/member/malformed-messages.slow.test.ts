@@ -266,7 +266,6 @@ test('a malformed reply closes the connection of its sender, and has no other ef
     hintTerm: 0,
     needsSnapshot: false,
     isWatched: false,
-    hasFollowerCommit: false,
     hasDiverged: false,
     commitIndex: 0,
   };

@@ -150,7 +150,7 @@ test('data with an earlier command version are refused, and stay as they are', a
   await withStore((store) => store.write([stateWrite(state)]));
   await assert.rejects(home.start(), {
     code: 'MEMBER_CLUSTER_OUTDATED',
-    message: /version 1, .* start this member with raftkv 0\.2\.0, and start or remove/,
+    message: /version 1, .* see docs\/how-to\/upgrade\.md, "From an older build"/,
   });
   assert.deepEqual(await withStore(loadState), state);
 
@@ -185,14 +185,16 @@ test('refuses a peer that is older than the previous release, and names the rele
   assert.equal(testHandshake(1n).checkAnswer(introduction), null);
   const refusalOf = (version: string) =>
     testHandshake(1n).checkAnswer({ ...introduction, version })?.message;
-  assert.equal(refusalOf('0.4.0'), undefined);
-  assert.match(refusalOf('0.3.0')!, /runs raftkv 0\.3\.0, .* until all members run 0\.4\.0/);
-  assert.match(refusalOf('0.2.0')!, /runs raftkv 0\.2\.0, /);
+  for (const version of ['1.0.0-rc.4', '1.0.0-rc.10', '1.0.0', '1.1.0-rc.1']) {
+    assert.equal(refusalOf(version), undefined, version);
+  }
+  assert.match(refusalOf('1.0.0-rc.3')!, /runs raftkv 1\.0\.0-rc\.3, .* to 1\.0\.0-rc\.4 first/);
+  assert.match(refusalOf('0.4.0')!, /runs raftkv 0\.4\.0, /);
 });
 
 test('the cluster version is the lowest version of its members', () => {
   assert.equal(lowestVersion(['0.1.0']), '0.1.0');
   assert.equal(lowestVersion(['0.10.0', '0.9.1', '1.0.0']), '0.9.1');
-  assert.equal(lowestVersion(['1.0.0', '1.0.0-rc.1']), '1.0.0', 'pre-release tags are ignored');
+  assert.equal(lowestVersion(['1.0.0', '1.0.0-rc.1']), '1.0.0-rc.1');
   assert.equal(lowestVersion(['0.1.0', 'unknown']), 'unknown');
 });

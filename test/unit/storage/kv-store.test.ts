@@ -129,7 +129,7 @@ test('a snapshot is accepted only with all its chunks unchanged, and replaces an
   assert.deepEqual(await withStore(contentOf, 'next'), CONTENT);
 });
 
-test('a snapshot has the blocks of an upload, and otherwise the same checksums as in 0.2.0', async (t) => {
+test('a snapshot has the blocks of an upload, and no checksum for that table while it is empty', async (t) => {
   const { disk, withStore } = await sample(t);
   const sums = await withStore(async (store) => store.sums());
   await withStore((store) => store.write([change('upload', '0', 'block')]));

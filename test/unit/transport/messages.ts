@@ -3,10 +3,6 @@ import { makeEntry } from '../../../src/raft/entry-codec.js';
 import { ClusterDescription } from '../../../src/rpc/generated/raftkv.raft.js';
 import type { RpcName, Rpcs } from '../../../src/transport/messages.js';
 
-/** Members no longer set these fields, but a decoded message has them. */
-const UNUSED_IN_REPLY = { hasFollowerCommit: false };
-const UNUSED_IN_PROPOSALS = { usesReserve: false };
-
 /** Terms, indexes, counters: up to 2^53 - 1. */
 const uint53 = fc.maxSafeNat();
 
@@ -86,7 +82,6 @@ export function sampleArgs(from: bigint): { [N in RpcName]: Rpcs[N]['args'] } {
       term: 7,
       originId: from,
       proposals: [Buffer.from('x'), Buffer.alloc(0)],
-      ...UNUSED_IN_PROPOSALS,
     },
     readIndex: { term: 7, originId: from },
     forwardRequest: {
@@ -117,7 +112,6 @@ export const sampleReplies: { [N in RpcName]: Rpcs[N]['reply'] } = {
     needsSnapshot: true,
     isWatched: true,
     hasDiverged: false,
-    ...UNUSED_IN_REPLY,
     commitIndex: 0,
   },
   installSnapshot: { term: 7, nextOffset: 2 ** 52, installed: true },
