@@ -5,9 +5,8 @@
 import type { Client } from '../client/client.js';
 import { ClientError, hasReason } from '../client/errors.js';
 import type { CallOptions } from '../client/types.js';
-import { groupBy } from '../lib/group-by.js';
 import { formatId, hasStarted, shownName } from '../lib/ids.js';
-import { remedyFor } from '../member/status/findings.js';
+import { finding, remedyFor } from '../member/status/findings.js';
 import { judge, notAnswering, notStoring, type Verdict } from '../member/status/verdict.js';
 import { ClusterService, MaintenanceService } from '../rpc/generated/etcdserverpb.js';
 import {
@@ -34,32 +33,48 @@ export interface MemberView extends DescribedMember {
 /** How long the other endpoints may take to answer after one has described the cluster. */
 const OTHER_ENDPOINTS_MS = 1_000;
 
-/**
- * Like `viewCluster`, but also checks that all endpoints that answer belong to that cluster.
- *
- * @throws Failure if they belong to different clusters
- */
-export async function viewOnlyCluster(globals: Globals) {
+/** Like `viewCluster`, but also reports a split brain among the endpoints that answer. */
+export async function viewAllEndpoints(globals: Globals) {
   if (globals.endpoints.length === 1) return viewCluster(globals);
   const over = new AbortController();
-  const asked = askForStatus(globals, globals.endpoints, { signal: over.signal });
+  const asked = askEach(globals.endpoints, (endpoint) => identify(globals, endpoint, over.signal));
   try {
     const view = await viewCluster(globals);
     setTimeout(() => over.abort(), OTHER_ENDPOINTS_MS).unref();
-    const clusters = groupBy((await asked).answers, ({ answer }) => answer.header.clusterId);
-    if (clusters.size <= 1) return view;
-    const descriptions = [...clusters].map(
-      ([id, answers]) => `${formatId(id)} at ${answers.map(({ endpoint }) => endpoint).join()}`,
-    );
-    throw new Failure(
-      ExitCode.unhealthy,
-      `the endpoints belong to different clusters: ${descriptions.join('; ')}. ` +
-        'Give clients the endpoints of only one cluster. If the members should form one cluster, ' +
-        'see docs/how-to/runbooks.md, "Endpoints of different clusters"',
-    );
+    const identities = (await asked).answers.map(({ answer }) => answer);
+    const isSplit = identities.some((a) => identities.some((b) => areInDifferentClusters(a, b)));
+    return isSplit ? { ...view, verdict: withSplitBrain(view.verdict, identities) } : view;
   } finally {
     over.abort();
   }
+}
+
+type Identity = Awaited<ReturnType<typeof identify>>;
+
+async function identify(globals: Globals, endpoint: string, signal: AbortSignal) {
+  const { header, members } = await withClient(onlyAt(globals, endpoint), (client) =>
+    client.memberList({ signal }),
+  );
+  return { ...header, endpoint, name: members.find(({ ID }) => ID === header.memberId)?.name };
+}
+
+/** Members that were started alone with the default peer URL differ only in their names. */
+function areInDifferentClusters(a: Identity, b: Identity): boolean {
+  return a.clusterId !== b.clusterId || (a.memberId === b.memberId && a.name !== b.name);
+}
+
+function withSplitBrain(verdict: Verdict, identities: readonly Identity[]): Verdict {
+  const list = identities.map(
+    ({ endpoint, name, clusterId }) => `${endpoint} is ${name} of cluster ${formatId(clusterId)}`,
+  );
+  const split = finding(
+    'ENDPOINTS_DIFFER',
+    `the endpoints belong to different clusters: ${list.join(', ')}`,
+  );
+  const findings = [split, ...verdict.findings];
+  if (verdict.state !== 'healthy') return { ...verdict, findings };
+  const summary = finding('DEGRADED', 'cluster degraded: split brain');
+  return { ...verdict, state: 'degraded', summary, findings };
 }
 
 /**

@@ -22,7 +22,7 @@ import { descriptorLimit } from '../net/descriptors.js';
 import { identityAtStart } from '../server/data-directory.js';
 import { requireLogDirectory } from '../storage/data-directory.js';
 import { RENEW_BEFORE_MS } from '../tls/certificate-files.js';
-import { askForStatus, type MemberView, viewOnlyCluster } from './cluster-view.js';
+import { askForStatus, type MemberView, viewAllEndpoints } from './cluster-view.js';
 import type { Globals, Invocation } from './command.js';
 import { explainEndpoint, hasCode, onlyAt, WaitingError } from './connect.js';
 import { Failure } from './failure.js';
@@ -302,7 +302,7 @@ interface ClusterCheck {
  */
 async function checkCluster(globals: Globals, unavailable = error): Promise<ClusterCheck> {
   try {
-    const { members, verdict } = await viewOnlyCluster(globals);
+    const { members, verdict } = await viewAllEndpoints(globals);
     const findings = [verdict.summary, ...verdict.findings].map((one) => {
       const { severity, subject, message, remedy } = one;
       const level = severity === 'ok' || severity === 'warning' ? severity : 'error';

@@ -1,8 +1,8 @@
 import { formatId } from '../lib/ids.js';
 import { emitProcessWarning, type Logger } from '../lib/logger.js';
 
-/** The client warns when this many responses have come from another cluster than the one before. */
-const MAX_SWITCHES = 6;
+/** The client warns when the cluster ID has differed this often between consecutive responses. */
+const MAX_SWITCHES = 3;
 
 const WARNING =
   'the endpoints belong to different clusters, so calls see different data; ' +

@@ -56,8 +56,8 @@ export function logIgnoredOptions(config: ServerConfig, member: Member, logger: 
 }
 
 /**
- * Warns if `--initial-cluster` names members that this cluster has never had. The option may well
- * be out of date, so a member that has been removed, renamed or moved causes no warning.
+ * Warns if `--initial-cluster` names more unknown members than this cluster has removed. The option
+ * is often out of date, so a member counts as known if either its name or its URLs match.
  */
 function warnOfUnknownMembers(given: readonly InitialMember[], member: Member, logger: Logger) {
   const members = member.members();

@@ -45,7 +45,10 @@ export class LeaderMonitor {
     };
   }
 
-  /** Runs `work`. Rejects with `no leader` during an outage, or as soon as one begins. */
+  /**
+   * Runs `work`. Rejects with `no leader` during an outage, or as soon as one begins. Work that has
+   * begun then continues until its own timeout, so it must be harmless.
+   */
   unlessOutage<T>(work: () => Promise<T>): Promise<T> {
     return new Promise((resolve, reject) => {
       const refuse = () => reject(new StatusError(NO_LEADER));

@@ -1,7 +1,7 @@
 import { formatId, shownName } from '../../lib/ids.js';
 import { findingText } from '../../member/status/findings.js';
 import { EtcdError } from '../../rpc/status.js';
-import { type MemberView, viewOnlyCluster } from '../cluster-view.js';
+import { type MemberView, viewAllEndpoints } from '../cluster-view.js';
 import { defineCommand } from '../command.js';
 import { ExitCode } from '../failure.js';
 import { alignedLines, humanBytes, terminalColumns, wrappedLines, writeResult } from '../output.js';
@@ -103,7 +103,7 @@ export const status = defineCommand({
     'and with code 5 if it rejects writes or cannot commit them.',
   examples: ['raftkv status', 'raftkv status -w json'],
   async run({ globals }) {
-    const { members: views, wantedVoters, verdict } = await viewOnlyCluster(globals);
+    const { members: views, wantedVoters, verdict } = await viewAllEndpoints(globals);
     const { serves, state, tolerance, zones, summary } = verdict;
     const furthest = Math.max(...views.map(({ status }) => status?.appliedIndex ?? 0));
     const rows = views.map((view) => toRow(view, furthest));

@@ -45,6 +45,12 @@ const FINDINGS = {
   ],
 
   SECOND_CLUSTER: ['error', 'cluster', 'see docs/how-to/self-managed.md, "A second cluster"'],
+  ENDPOINTS_DIFFER: [
+    'error',
+    'cluster',
+    'use the endpoints of only one cluster, or see docs/how-to/runbooks.md, ' +
+      '"Endpoints of different clusters"',
+  ],
   SEVERAL_LEADERS: ['error', 'cluster', `if this persists, ${DIVERGENCE}`],
   VERSIONS_DIFFER: [
     'warning',

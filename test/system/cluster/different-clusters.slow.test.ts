@@ -3,10 +3,17 @@ import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import { connect } from '../../../src/client.js';
 import { formatId } from '../../../src/lib/ids.js';
+import { until } from '../../support/until.js';
 import { methods } from '../../support/wire/etcd-messages.js';
-import { raftkv } from '../../unit/cli/raftkv.js';
+import { raftkv, type Ran } from '../../unit/cli/raftkv.js';
 import { type LogLine, recordingLogger } from '../../unit/lib/recording-logger.js';
-import { Cluster, ignoreOutage, type MemberProcess, TEST_TIMEOUT_MS } from './harness.js';
+import {
+  Cluster,
+  ignoreOutage,
+  type MemberProcess,
+  type Place,
+  TEST_TIMEOUT_MS,
+} from './harness.js';
 import { freePort } from './ports.js';
 
 const options = { timeout: TEST_TIMEOUT_MS };
@@ -35,21 +42,44 @@ test('each member warns that it ignores --initial-cluster', options, async () =>
   for (const member of cluster.members) await member.logs(WARNING);
 });
 
-for (const [command, exitCode] of Object.entries({ status: 5, doctor: 1 })) {
-  test(`${command} fails, and names the cluster of each endpoint`, options, async () => {
-    const { code, stdout, stderr } = await raftkv([
-      `--endpoints=${cluster.endpoints.join()}`,
-      command,
-    ]);
-    const output = (stdout + stderr).replaceAll(/\s+/g, ' ');
-    assert.equal(code, exitCode, output);
-    assert.doesNotMatch(output, /healthy/);
-    for (const member of cluster.members) {
+/** Repeats a command until it names all members, because it passes over one that answers late. */
+async function untilNamesAll(members: readonly MemberProcess[], ...args: string[]) {
+  const endpoints = members.map(({ endpoint }) => endpoint).join();
+  const expected = await Promise.all(
+    members.map(async (member) => {
       const { clusterId } = await member.status();
-      assert.ok(output.includes(`${formatId(clusterId)} at ${member.endpoint}`), output);
-    }
+      return `${member.endpoint} is ${member.name} of cluster ${formatId(clusterId)}`;
+    }),
+  );
+  let ran!: Ran;
+  await until('the command names all members', async () => {
+    ran = await raftkv([`--endpoints=${endpoints}`, ...args]);
+    return expected.every((text) => ran.stdout.replaceAll(/\s+/g, ' ').includes(text));
+  });
+  return ran;
+}
+
+for (const [command, exitCode] of Object.entries({ status: 6, 'status -w json': 6, doctor: 1 })) {
+  test(`${command} fails, and names the cluster of each endpoint`, options, async () => {
+    const { code, stdout } = await untilNamesAll(cluster.members, ...command.split(' '));
+    assert.equal(code, exitCode, stdout);
+    assert.doesNotMatch(stdout, /\bhealthy/);
   });
 }
+
+test('status tells apart clusters that have the same ID', options, async (t) => {
+  // On different machines, members that start alone all have the default peer URL.
+  const argsOf = ({ name }: Place) => [
+    '--initial-advertise-peer-urls=http://localhost:2380',
+    `--initial-cluster=${name}=http://localhost:2380`,
+  ];
+  const alike = await Cluster.start({ program: 'raftkv', members: 2, argsOf });
+  t.after(() => alike.destroy());
+  assert.equal((await untilNamesAll(alike.members, 'status')).code, 6);
+  const [{ clientPort, endpoint }] = alike.members as [MemberProcess];
+  const twice = await raftkv([`--endpoints=${endpoint},http://127.0.0.1:${clientPort}`, 'status']);
+  assert.equal(twice.code, 0, 'one member may have several addresses');
+});
 
 test('the library warns, and refuses no call', options, async (t) => {
   const lines: LogLine[] = [];

@@ -43,7 +43,7 @@ test('does not warn when restores change the cluster ID at one endpoint after th
   for (let id = 2n; id < 20n; id++) {
     for (const index of ids.keys()) {
       ids[index] = id;
-      await put(6);
+      await put(3);
     }
   }
   assert.deepEqual(lines, []);
