@@ -116,7 +116,7 @@ export const RoutineWarning = {
   peerUnreachable: 'peer is unreachable',
   slowApply: 'apply request took too long',
   slowRequest: 'request took too long',
-  snapshotAborted: 'aborted a snapshot transfer',
+  snapshotAborted: 'gave up sending a snapshot',
   suspended: 'this process was suspended, or the machine is overloaded',
   tokenRejected: 'rejected a token',
   transferAbandoned: 'leadership was not transferred',

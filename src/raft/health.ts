@@ -96,7 +96,7 @@ export function reachesQuorum({ configuration, progress, options }: Raft): boole
 
 /** @returns the index of the entry, or null if this member is not accepting proposals */
 export function appendEmptyEntry(raft: Raft): LogIndex | null {
-  if (raft.stopped || raft.role !== 'leader' || raft.transfer.active) return null;
+  if (raft.stopped || raft.role !== 'leader' || raft.leadershipTransfer.active) return null;
   raft.scheduleTurn();
   return raft.appendToLog(Buffer.alloc(0)).index;
 }

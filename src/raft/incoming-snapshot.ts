@@ -13,8 +13,9 @@ export interface IncomingInstall {
 }
 
 /** A snapshot that a follower is receiving in chunks (InstallSnapshot, §7). */
-export interface IncomingTransfer {
-  readonly transferId: number;
+export interface PartialSnapshot {
+  /** Distinguishes the attempts of one leader to send a snapshot. */
+  readonly attemptId: number;
   readonly term: number;
   readonly marker: SnapshotMarker;
   readonly incoming: IncomingSnapshot;

@@ -13,10 +13,10 @@ import {
   sendHeartbeatTo,
 } from './rpc/append-entries.js';
 import { forwardWaiting } from './rpc/forward-proposals.js';
-import { discardNeedlessTransfer } from './rpc/install-snapshot.js';
+import { discardNeedlessSnapshot } from './rpc/install-snapshot.js';
 import { beginReadRound, requestReadIndex } from './rpc/read-index.js';
 import { startElection } from './rpc/request-vote.js';
-import { continueTransfer, transferToBestPeer } from './rpc/timeout-now.js';
+import { continueLeadershipTransfer, transferToBestPeer } from './rpc/timeout-now.js';
 
 /*
  * This file contains the three long-running loops of consensus, and the work that is done at the
@@ -167,7 +167,7 @@ function checkHeartbeats(raft: Raft, wasSuspended: boolean, isDiskStalled: boole
     raft.becomeFollower(raft.currentTerm, null);
     return;
   }
-  raft.transfer.expire(now);
+  raft.leadershipTransfer.expire(now);
   completeJointChange(raft); // the transfer may have delayed it
   dropRemovedPeers(raft);
   compactIfDue(raft); // a slow peer may have caught up, so the log can drop the entries kept for it
@@ -228,7 +228,7 @@ function onApplied(raft: Raft, entries: readonly LogEntry[]): void {
   raft.lastApplied += entries.length;
   raft.applied.notifyAll();
   compactIfDue(raft);
-  discardNeedlessTransfer(raft);
+  discardNeedlessSnapshot(raft);
 }
 
 async function installPending(raft: Raft): Promise<void> {
@@ -271,5 +271,5 @@ function endLeaderTurn(raft: Raft): void {
   raft.disk.saveLog();
   beginReadRound(raft);
   for (const [peer, progress] of raft.progress) announceCommitIndex(raft, peer, progress);
-  continueTransfer(raft);
+  continueLeadershipTransfer(raft);
 }

@@ -32,7 +32,7 @@ export function changeRefusal(raft: Raft): ChangeRefusal | null {
 
 /** Checks rules 1 and 2 above. */
 function entryRefusal(raft: Raft): ChangeRefusal | null {
-  if (raft.stopped || raft.role !== 'leader' || !raft.isVoter || raft.transfer.active) {
+  if (raft.stopped || raft.role !== 'leader' || !raft.isVoter || raft.leadershipTransfer.active) {
     return 'notLeader';
   }
   if (!raft.hasCommittedInTerm()) return 'nothingCommittedInTerm';

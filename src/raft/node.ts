@@ -25,7 +25,7 @@ import { Raft } from './raft.js';
 import { answerAppendEntries } from './rpc/append-entries.js';
 import { answerForwardProposals } from './rpc/forward-proposals.js';
 import { answerForwardRequest, forwardRequest } from './rpc/forward-request.js';
-import { abandonTransfer, answerInstallSnapshot } from './rpc/install-snapshot.js';
+import { abandonPartialSnapshot, answerInstallSnapshot } from './rpc/install-snapshot.js';
 import { answerReadIndex } from './rpc/read-index.js';
 import { answerRequestVote } from './rpc/request-vote.js';
 import { answerTimeoutNow, bestSuccessor, transferLeadership } from './rpc/timeout-now.js';
@@ -81,7 +81,7 @@ export class RaftNode {
   async stop(): Promise<void> {
     this.#raft.stop();
     await this.#loops;
-    await abandonTransfer(this.#raft);
+    await abandonPartialSnapshot(this.#raft);
   }
 
   /**

@@ -5,7 +5,7 @@ import type { Raft } from './raft.js';
 export function proposalRefusal(raft: Raft): Error | null {
   // A leader that is no longer a voter is about to step down. It accepts no proposals, because its
   // successor might not receive the resulting entries.
-  if (raft.role !== 'leader' || raft.transfer.active || !raft.isVoter) {
+  if (raft.role !== 'leader' || raft.leadershipTransfer.active || !raft.isVoter) {
     return new NotLeaderError('this member does not accept proposals now');
   }
   const { maxLogBytes, maxUncommittedBytes } = raft.options;

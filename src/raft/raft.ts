@@ -13,7 +13,7 @@ import { makeEntry } from './entry-codec.js';
 import { EntryTimes } from './entry-times.js';
 import { InvariantError } from './errors.js';
 import { committedWithLeader } from './follower-commit.js';
-import type { IncomingInstall, IncomingTransfer } from './incoming-snapshot.js';
+import type { IncomingInstall, PartialSnapshot } from './incoming-snapshot.js';
 import { LeadershipTransfer, type Progress, ReadRounds, trackMembers } from './leader-state.js';
 import { LocalDisk } from './local-disk.js';
 import { RaftLog } from './log.js';
@@ -107,7 +107,7 @@ export class Raft {
    */
   pendingInstall: IncomingInstall | null = null;
   /** A snapshot that is being received. */
-  incomingTransfer: IncomingTransfer | null = null;
+  partialSnapshot: PartialSnapshot | null = null;
   /**
    * True while a snapshot chunk is being written. If the leader resends a chunk meanwhile, the
    * member only replies with the offset that it expects next.
@@ -143,7 +143,7 @@ export class Raft {
    */
   announcedIndex: LogIndex = 0;
   readonly readRounds = new ReadRounds();
-  readonly transfer = new LeadershipTransfer();
+  readonly leadershipTransfer = new LeadershipTransfer();
   /**
    * Whether a message with the new commit index is about to be sent to the peers: see
    * announceCommitIndex.
@@ -592,7 +592,7 @@ export class Raft {
     this.leaderlessSince ??= this.ports.clock.now();
     this.#endLeaderRequests();
     this.readRounds.failAll();
-    this.transfer.end();
+    this.leadershipTransfer.end();
     this.waiting.failAll();
     this.pendingInstall?.installed();
     this.commitAdvanced.notifyAll();
@@ -615,7 +615,7 @@ export class Raft {
     this.progress.clear();
     this.announcedIndex = 0;
     this.readRounds.failAll();
-    this.transfer.end();
+    this.leadershipTransfer.end();
     this.lastHeardFromLeader = this.ports.clock.now();
     this.drawElectionTimeout();
   }

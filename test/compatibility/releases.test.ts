@@ -35,6 +35,12 @@ import { isReplayed, kindsOf, parseRecorded, type Recorded, schemaLines } from '
 /** The release whose fixtures have the latest format, and the messages between members. */
 const LATEST = readdirSync(RELEASES).reduce((a, b) => (isBelow(a, b) ? b : a));
 
+/** Names in the fixtures that have changed since. They are neither sent nor stored. */
+const RENAMED = new Map([['transfer_id', 'attempt_id']]);
+
+const withCurrentNames = (text: string): string =>
+  text.replace(/\w+/g, (name) => RENAMED.get(name) ?? name);
+
 const linesOf = (file: string): string[] => readFileSync(file, 'utf8').trim().split('\n');
 
 function start(dataDir: string) {
@@ -145,7 +151,7 @@ for (const release of readdirSync(RELEASES)) {
 describe(`the messages of release ${LATEST}`, () => {
   const expected = expectedOf(LATEST);
   const messages = linesOf(filesOf(LATEST).messages).map(parseRecorded);
-  const schema = linesOf(filesOf(LATEST).schema);
+  const schema = linesOf(filesOf(LATEST).schema).map(withCurrentNames);
   const protos = new protobuf.Root();
   protos.resolvePath = (origin, target) => root.resolvePath(origin, target);
   protos.loadSync('join.proto');

@@ -184,7 +184,7 @@ export function likelyRequest(
         ...sender,
         snapshot: { index: near(commitIndex + 1), term: near(term), configuration },
         data: random.chance(0.8) ? seal(chunk) : randomBytes(random, 9),
-        transferId: near(1),
+        attemptId: near(1),
         offset: near(0),
         done: random.chance(0.5),
       };

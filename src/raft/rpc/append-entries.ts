@@ -269,16 +269,16 @@ function onSnapshotNeed(
 ): void {
   progress.needsSnapshot = reply.needsSnapshot;
   if (reply.needsSnapshot && raft.lastApplied >= reply.hintIndex) {
-    startTransfer(raft, peer, progress);
+    startSendingSnapshot(raft, peer, progress);
   }
 }
 
 function beginSnapshot(raft: Raft, peer: MemberId, progress: Progress): void {
   progress.mode = 'snapshot';
-  startTransfer(raft, peer, progress);
+  startSendingSnapshot(raft, peer, progress);
 }
 
-function startTransfer(raft: Raft, peer: MemberId, progress: Progress): void {
+function startSendingSnapshot(raft: Raft, peer: MemberId, progress: Progress): void {
   if (progress.isSendingSnapshot || raft.neededSnapshot !== null) return;
   progress.isSendingSnapshot = true;
   raft.spawn(() => sendSnapshotTo(raft, peer, progress));
@@ -293,7 +293,9 @@ function onMatch(raft: Raft, progress: Progress, args: AppendEntriesArgs): void 
   if (progress.mode === 'probe' && args.entries.length > 0) progress.mode = 'replicate';
   if (!hasAdvanced) return;
   raft.advanceCommitIndex();
-  if (raft.transfer.active || !progress.knowsCommitIndex(raft.commitIndex)) raft.scheduleTurn();
+  if (raft.leadershipTransfer.active || !progress.knowsCommitIndex(raft.commitIndex)) {
+    raft.scheduleTurn();
+  }
 }
 
 /**

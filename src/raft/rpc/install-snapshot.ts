@@ -2,7 +2,7 @@ import { formatId } from '../../lib/ids.js';
 import { RoutineWarning } from '../../lib/logger.js';
 import { findDivergence, rejectsLeader } from '../divergence.js';
 import { SnapshotExpiredError, StorageError } from '../errors.js';
-import type { IncomingTransfer } from '../incoming-snapshot.js';
+import type { PartialSnapshot } from '../incoming-snapshot.js';
 import { isHigherTermOfRemovedPeer, type Progress } from '../leader-state.js';
 import type {
   InstallSnapshotArgs,
@@ -15,8 +15,8 @@ import type { OutgoingSnapshot } from '../ports.js';
 import type { Raft } from '../raft.js';
 
 /**
- * The transfer is aborted when this many chunks in a row get no reply. The next time the leader
- * probes the peer, it starts a new transfer.
+ * The leader gives up when this many chunks in a row get no reply. The next time the leader
+ * probes the peer, it begins a new attempt.
  */
 const MAX_UNANSWERED_CHUNKS = 20;
 
@@ -28,7 +28,7 @@ const TIMEOUTS_UNTIL_DOWN = 3;
 
 /**
  * Whether the peer has replied recently. The leader sends no snapshot to a silent peer, because the
- * transfer would stall with the snapshot open. An open snapshot keeps the leader from freeing the
+ * attempt would stall with the snapshot open. An open snapshot keeps the leader from freeing the
  * disk space of deleted data.
  */
 export function isResponding({ ports, options }: Raft, { lastAckAt }: Progress): boolean {
@@ -36,7 +36,7 @@ export function isResponding({ ports, options }: Raft, { lastAckAt }: Progress):
 }
 
 /**
- * Sender: sends `peer` a copy of the state machine (Figure 13). Each transfer runs in its own task.
+ * Sender: sends `peer` a copy of the state machine (Figure 13). Each attempt runs in its own task.
  */
 export async function sendSnapshotTo(
   raft: Raft,
@@ -67,9 +67,9 @@ export async function sendSnapshotTo(
   }
   raft.ports.logger.info(
     { peer: formatId(peer), index: snapshot.marker.index, installed },
-    'snapshot transfer ended',
+    'finished sending a snapshot',
   );
-  // Back off, because the next transfer may fail for the same reason.
+  // Back off, because the next attempt may fail for the same reason.
   if (!installed && isCurrent(raft, peer, progress, term)) {
     await raft.ports.clock.sleep(raft.options.electionTimeoutMs);
   }
@@ -79,7 +79,7 @@ export async function sendSnapshotTo(
   raft.scheduleTurn();
 }
 
-/** Whether this member is still the leader and is still in the term in which the transfer began. */
+/** Whether this member is still the leader and is still in the term in which the attempt began. */
 function isCurrent(raft: Raft, peer: MemberId, progress: Progress, term: number): boolean {
   return (
     !raft.stopped &&
@@ -97,7 +97,7 @@ async function sendChunks(
   snapshot: OutgoingSnapshot,
   term: number,
 ): Promise<boolean> {
-  const transferId = raft.ports.random.below(2 ** 32);
+  const attemptId = raft.ports.random.below(2 ** 32);
   const { termHistory } = raft.log.summary(snapshot.marker.index);
   const checksum = raft.log.checksumAt(snapshot.marker.index);
   let offset = 0;
@@ -109,7 +109,7 @@ async function sendChunks(
       term,
       leaderId: raft.id,
       snapshot: { ...snapshot.marker, termHistory, checksum },
-      transferId,
+      attemptId,
       offset,
       data,
       done: following === null,
@@ -188,7 +188,7 @@ function hasDivergedFrom(raft: Raft, args: InstallSnapshotArgs): boolean {
  * Decides what to do with a chunk. Returns one of these:
  * - a reply that can be sent without writing the chunk;
  * - `'write'` if this is the next expected chunk;
- * - `'ignore'` if no reply should be sent. The leader then eventually aborts the transfer.
+ * - `'ignore'` if no reply should be sent. The leader then eventually gives up.
  */
 function handleInstallSnapshot(
   raft: Raft,
@@ -202,12 +202,12 @@ function handleInstallSnapshot(
     return { term: raft.currentTerm, nextOffset: 0, installed: true };
   }
   // A snapshot that replaces damaged data must cover all entries that this member has applied.
-  // Ignore an older snapshot, which can arrive if its transfer began before the damage was found.
+  // Ignore an older snapshot, which can arrive if the leader opened it before the damage was found.
   if (raft.neededSnapshot !== null && args.snapshot.index < raft.neededSnapshot) return 'ignore';
-  const transfer = raft.incomingTransfer;
-  const isCurrentTransfer = transfer?.transferId === args.transferId && transfer.term === args.term;
-  if (isCurrentTransfer) {
-    return raft.isReceivingSnapshot || args.offset !== transfer.expectedOffset
+  const partial = raft.partialSnapshot;
+  const isCurrentAttempt = partial?.attemptId === args.attemptId && partial.term === args.term;
+  if (isCurrentAttempt) {
+    return raft.isReceivingSnapshot || args.offset !== partial.expectedOffset
       ? progressReply(raft, args)
       : 'write';
   }
@@ -218,10 +218,10 @@ function handleInstallSnapshot(
 }
 
 function progressReply(raft: Raft, args: InstallSnapshotArgs): InstallSnapshotReply {
-  const isSame = raft.incomingTransfer?.transferId === args.transferId;
+  const isSame = raft.partialSnapshot?.attemptId === args.attemptId;
   return {
     term: raft.currentTerm,
-    nextOffset: isSame ? (raft.incomingTransfer?.expectedOffset ?? 0) : 0,
+    nextOffset: isSame ? (raft.partialSnapshot?.expectedOffset ?? 0) : 0,
     installed: raft.hasStateThrough(args.snapshot.index),
   };
 }
@@ -230,14 +230,14 @@ function progressReply(raft: Raft, args: InstallSnapshotArgs): InstallSnapshotRe
 async function writeChunk(raft: Raft, args: InstallSnapshotArgs): Promise<void> {
   raft.isReceivingSnapshot = true;
   try {
-    const transfer = await transferFor(raft, args);
-    if (transfer === null) return;
-    const isWritten = await writeTo(raft, transfer, args);
+    const partial = await snapshotOfChunk(raft, args);
+    if (partial === null) return;
+    const isWritten = await writeTo(raft, partial, args);
     if (!isWritten || !args.done) return;
     // `isReceivingSnapshot` stays set during the installation. If the leader resends the last chunk
     // meanwhile, this member reports its progress and does not write the chunk again.
-    await install(raft, transfer);
-    raft.incomingTransfer = null;
+    await install(raft, partial);
+    raft.partialSnapshot = null;
   } finally {
     raft.isReceivingSnapshot = false;
   }
@@ -247,18 +247,14 @@ async function writeChunk(raft: Raft, args: InstallSnapshotArgs): Promise<void> 
  * Frees the disk space of a partly received snapshot that is no longer needed. This happens when
  * the member has caught up in some other way, for example with entries from another leader.
  */
-export function discardNeedlessTransfer(raft: Raft): void {
-  const transfer = raft.incomingTransfer;
-  if (
-    transfer === null ||
-    raft.isReceivingSnapshot ||
-    !raft.hasStateThrough(transfer.marker.index)
-  ) {
+export function discardNeedlessSnapshot(raft: Raft): void {
+  const partial = raft.partialSnapshot;
+  if (partial === null || raft.isReceivingSnapshot || !raft.hasStateThrough(partial.marker.index)) {
     return;
   }
-  raft.incomingTransfer = null;
+  raft.partialSnapshot = null;
   raft.isReceivingSnapshot = true;
-  raft.chunkWrite = transfer.incoming.abandon().finally(() => (raft.isReceivingSnapshot = false));
+  raft.chunkWrite = partial.incoming.abandon().finally(() => (raft.isReceivingSnapshot = false));
   raft.spawn(() => raft.chunkWrite);
 }
 
@@ -266,32 +262,32 @@ export function discardNeedlessTransfer(raft: Raft): void {
  * Called when the member stops. Waits until the current chunk has been written, and then discards
  * the partly received snapshot.
  */
-export async function abandonTransfer(raft: Raft): Promise<void> {
+export async function abandonPartialSnapshot(raft: Raft): Promise<void> {
   await raft.chunkWrite.catch(() => undefined); // answerInstallSnapshot handles the failure
-  const transfer = raft.incomingTransfer;
-  raft.incomingTransfer = null;
-  if (transfer) await transfer.incoming.abandon();
+  const partial = raft.partialSnapshot;
+  raft.partialSnapshot = null;
+  if (partial) await partial.incoming.abandon();
 }
 
 /**
  * Writes the chunk. If it is the last chunk, also verifies the snapshot. If the snapshot is damaged
- * or the disk is full, the snapshot is discarded and the leader starts a new transfer. Rejects with
+ * or the disk is full, the snapshot is discarded and the leader begins a new attempt. Rejects with
  * StorageError if the disk fails.
  */
 async function writeTo(
   raft: Raft,
-  transfer: IncomingTransfer,
+  partial: PartialSnapshot,
   args: InstallSnapshotArgs,
 ): Promise<boolean> {
   try {
-    await transfer.incoming.write(args.data);
-    if (args.done) await transfer.incoming.finish();
-    else transfer.expectedOffset += args.data.length;
+    await partial.incoming.write(args.data);
+    if (args.done) await partial.incoming.finish();
+    else partial.expectedOffset += args.data.length;
     return true;
   } catch (error) {
-    logUnlessDiskFailed(raft, error, transfer.marker);
-    raft.incomingTransfer = null;
-    await transfer.incoming.abandon();
+    logUnlessDiskFailed(raft, error, partial.marker);
+    raft.partialSnapshot = null;
+    await partial.incoming.abandon();
     return false;
   }
 }
@@ -310,16 +306,16 @@ function logUnlessDiskFailed(raft: Raft, error: unknown, { index }: SnapshotMark
 }
 
 /**
- * Returns the transfer that the chunk belongs to, and begins a new one if necessary. Resolves to
+ * Returns the snapshot that the chunk belongs to, and begins a new one if necessary. Resolves to
  * null if the disk is full.
  */
-async function transferFor(
+async function snapshotOfChunk(
   raft: Raft,
   args: InstallSnapshotArgs,
-): Promise<IncomingTransfer | null> {
-  const current = raft.incomingTransfer;
-  if (current?.transferId === args.transferId && current.term === args.term) return current;
-  raft.incomingTransfer = null;
+): Promise<PartialSnapshot | null> {
+  const current = raft.partialSnapshot;
+  if (current?.attemptId === args.attemptId && current.term === args.term) return current;
+  raft.partialSnapshot = null;
   if (current) await current.incoming.abandon();
   const incoming = await raft.ports.stateMachine
     .receiveSnapshot(args.snapshot)
@@ -332,24 +328,24 @@ async function transferFor(
     { index: args.snapshot.index, leaderId: formatId(args.leaderId) },
     'receiving snapshot',
   );
-  const { transferId, term, snapshot: marker } = args;
-  raft.incomingTransfer = { transferId, term, marker, incoming, expectedOffset: 0 };
-  return raft.incomingTransfer;
+  const { attemptId, term, snapshot: marker } = args;
+  raft.partialSnapshot = { attemptId, term, marker, incoming, expectedOffset: 0 };
+  return raft.partialSnapshot;
 }
 
 /**
- * Resolves when the applier has installed the snapshot. Also resolves if the transfer is abandoned
+ * Resolves when the applier has installed the snapshot. Also resolves if the snapshot is abandoned
  * or Raft stops.
  */
-async function install(raft: Raft, transfer: IncomingTransfer): Promise<void> {
+async function install(raft: Raft, partial: PartialSnapshot): Promise<void> {
   // Only a follower installs the snapshot, because a candidate may become leader, and the log of a
   // leader must not be replaced.
-  if (raft.stopped || raft.role !== 'follower' || raft.hasStateThrough(transfer.marker.index)) {
-    await transfer.incoming.abandon();
+  if (raft.stopped || raft.role !== 'follower' || raft.hasStateThrough(partial.marker.index)) {
+    await partial.incoming.abandon();
     return;
   }
   await new Promise<void>((installed) => {
-    raft.pendingInstall = { marker: transfer.marker, incoming: transfer.incoming, installed };
+    raft.pendingInstall = { marker: partial.marker, incoming: partial.incoming, installed };
     raft.commitAdvanced.notifyAll();
   });
 }

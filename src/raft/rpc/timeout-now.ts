@@ -29,7 +29,11 @@ export function transferLeadership(
       new TransferError(`the data of member ${formatId(target)} is damaged and is being replaced`),
     );
   } else {
-    raft.transfer.begin(target, raft.ports.clock.now() + raft.options.electionTimeoutMs, settle);
+    raft.leadershipTransfer.begin(
+      target,
+      raft.ports.clock.now() + raft.options.electionTimeoutMs,
+      settle,
+    );
     raft.scheduleTurn();
   }
 }
@@ -69,7 +73,9 @@ export function transferToBestPeer(
   reason: 'its disk does not respond' | 'its data is damaged',
 ): void {
   const target = bestSuccessor(raft);
-  if (raft.transfer.active || target === null || !judgeHealth(raft, target).isHealthy) return;
+  if (raft.leadershipTransfer.active || target === null || !judgeHealth(raft, target).isHealthy) {
+    return;
+  }
   raft.ports.logger.warn(
     { term: raft.currentTerm, peer: formatId(target) },
     `this member is transferring leadership because ${reason}`,
@@ -85,8 +91,8 @@ export function transferToBestPeer(
 }
 
 /** Sends TimeoutNow to the target of the leadership transfer once that member has the whole log. */
-export function continueTransfer(raft: Raft): void {
-  const { active } = raft.transfer;
+export function continueLeadershipTransfer(raft: Raft): void {
+  const { active } = raft.leadershipTransfer;
   if (!active || active.isTimeoutNowSent) return;
   if (raft.progress.get(active.target)?.matchIndex !== raft.log.lastIndex) return;
   active.isTimeoutNowSent = true;

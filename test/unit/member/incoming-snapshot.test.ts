@@ -15,7 +15,7 @@ const RECORDS = seal(
 
 function chunk(data: Buffer, done: boolean): InstallSnapshotArgs {
   const snapshot = { index: 9, term: 1, configuration: { voters: CLUSTER, learners: [] } };
-  return { term: 1, leaderId: 2n, snapshot, transferId: 1, offset: 0, data, done };
+  return { term: 1, leaderId: 2n, snapshot, attemptId: 1, offset: 0, data, done };
 }
 
 test(
@@ -48,7 +48,7 @@ test(
     const reply = await member.peerHandler.installSnapshot(whole);
     assert.deepEqual([reply?.installed, reply?.nextOffset, failures], [false, 0, []]);
     disk.failure = new StorageError('the disk is gone');
-    assert.equal(await member.peerHandler.installSnapshot({ ...whole, transferId: 2 }), null);
+    assert.equal(await member.peerHandler.installSnapshot({ ...whole, attemptId: 2 }), null);
     assert.deepEqual(failures, [disk.failure]);
     await member.stop();
   },

@@ -46,7 +46,7 @@ async function sendSnapshot(leader: Member, follower: Member): Promise<number> {
     term: leader.term,
     leaderId: LEADER,
     snapshot: snapshot.marker,
-    transferId: 1,
+    attemptId: 1,
   };
   let offset = 0;
   for (let data = await snapshot.nextChunk(); data;) {

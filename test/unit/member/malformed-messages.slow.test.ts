@@ -69,7 +69,7 @@ function append(
 
 function chunk(leaderId: bigint, term: number, data: Buffer = NO_OP) {
   const snapshot = { index: 9, term, configuration: { voters: VOTERS, learners: [] } };
-  return { term, leaderId, snapshot, transferId: 1, offset: 0, done: true, data };
+  return { term, leaderId, snapshot, attemptId: 1, offset: 0, done: true, data };
 }
 
 function forward(...proposals: Buffer[]): Send {

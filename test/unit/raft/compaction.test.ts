@@ -193,13 +193,13 @@ test('a follower discards an incomplete snapshot when it has caught up without i
     term,
     leaderId,
     snapshot,
-    transferId: 1,
+    attemptId: 1,
     offset: 0,
     data: Buffer.alloc(8),
     done: false,
   };
   await answerInstallSnapshot(cluster.raft('n3'), chunk);
-  const abandoned = t.mock.method(cluster.raft('n3').incomingTransfer!.incoming, 'abandon').mock;
+  const abandoned = t.mock.method(cluster.raft('n3').partialSnapshot!.incoming, 'abandon').mock;
   cluster.member('n1').up.propose(Buffer.from('c'), Infinity, () => {});
   await cluster.run(T);
   assert.equal(abandoned.callCount(), 1);

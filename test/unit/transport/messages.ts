@@ -72,7 +72,7 @@ export function sampleArgs(from: bigint): { [N in RpcName]: Rpcs[N]['args'] } {
         termHistory: [{ index: 29, term: 5, checksum: -7 }],
         checksum: 11,
       },
-      transferId: 3,
+      attemptId: 3,
       offset: 1 << 20,
       data: Buffer.from('a piece'),
       done: true,
