@@ -32,7 +32,7 @@ export class Progress {
    * Whether the peer's state machine is damaged. Such a peer still stores entries, but cannot lead
    * until it has installed a snapshot.
    */
-  needsSnapshot = false;
+  isDamaged = false;
   isSendingSnapshot = false;
   /** The number of unanswered AppendEntries requests, not counting those that carry no entries. */
   inflight = 0;

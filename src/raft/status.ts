@@ -15,7 +15,7 @@ import { bestSuccessor } from './rpc/timeout-now.js';
 const OUTAGE_TIMEOUTS = 3;
 
 /** What the leader knows about one peer. */
-export type FollowerStatus = Readonly<Pick<Progress, 'matchIndex' | 'lastAckAt' | 'needsSnapshot'>>;
+export type FollowerStatus = Readonly<Pick<Progress, 'matchIndex' | 'lastAckAt' | 'isDamaged'>>;
 
 /** A view of the log entries that follow the last snapshot, including uncommitted ones. */
 export type LogView = Pick<

@@ -147,7 +147,7 @@ export class Autopilot {
     return stops.reduce(changedMembers, [...members()]).map((member) => {
       const { id, isLearner, incarnation } = member;
       const health = consensus.memberHealth(id);
-      const canVote = incarnation !== undefined && !consensus.followers.get(id)?.needsSnapshot;
+      const canVote = incarnation !== undefined && !consensus.followers.get(id)?.isDamaged;
       return {
         ...member,
         isLeader: id === memberId,

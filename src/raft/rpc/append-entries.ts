@@ -17,6 +17,15 @@ import type {
 } from '../messages.js';
 import { checkLeader, checkNewEntries } from '../plausibility.js';
 import type { Raft } from '../raft.js';
+import {
+  acceptance,
+  asksForFirstSnapshot,
+  type ConflictHint,
+  conflictHintOf,
+  firstSnapshotRequest,
+  neededSnapshotOf,
+  rejection,
+} from './append-entries-reply.js';
 import { isResponding, sendSnapshotTo } from './install-snapshot.js';
 
 /** Sends `peer` the entries that it lacks, up to the limit on messages in flight. */
@@ -198,14 +207,14 @@ function onAppendEntriesReply(
   if (reply.success) {
     progress.isWatched = reply.isWatched;
     onMatch(raft, progress, args);
-    onSnapshotNeed(raft, peer, progress, reply);
+    repairIfDamaged(raft, peer, progress, neededSnapshotOf(reply));
   } else {
-    if (lacksAcknowledged(raft, args, reply, acknowledged)) {
+    const hint = conflictHintOf(reply);
+    if (lacksAcknowledged(raft, args, hint, acknowledged)) {
       onLostEntries(raft, peer, progress, acknowledged);
     }
-    if (!reply.needsSnapshot) onMismatch(raft, progress, args, reply);
-    // The peer asks for its first snapshot. If matchIndex is not 0, the peer has installed a
-    // snapshot since it sent this reply, so ignore the request.
+    if (!asksForFirstSnapshot(reply)) onMismatch(raft, progress, args, hint);
+    // If matchIndex is not 0, the peer has installed a snapshot since it asked for one.
     else if (progress.matchIndex === 0) beginSnapshot(raft, peer, progress);
   }
   if (knowsItsRemoval(raft, progress, args, reply)) raft.progress.delete(peer);
@@ -233,10 +242,10 @@ function knowsItsRemoval(
 function lacksAcknowledged(
   { log }: Raft,
   { prevLogIndex }: AppendEntriesArgs,
-  { hintIndex, hintTerm }: AppendEntriesReply,
+  hint: ConflictHint,
   acknowledged: LogIndex,
 ): boolean {
-  return log.lastIndexWithTermAtMost(hintIndex, hintTerm) < Math.min(acknowledged, prevLogIndex);
+  return log.lastIndexWithTermAtMost(hint.index, hint.term) < Math.min(acknowledged, prevLogIndex);
 }
 
 /**
@@ -261,14 +270,14 @@ function onLostEntries(
  * Sends a snapshot to a peer that reports a damaged state machine. Meanwhile the peer still
  * receives entries, and its acknowledgements still count toward a majority.
  */
-function onSnapshotNeed(
+function repairIfDamaged(
   raft: Raft,
   peer: MemberId,
   progress: Progress,
-  reply: AppendEntriesReply,
+  neededSnapshot: LogIndex | null,
 ): void {
-  progress.needsSnapshot = reply.needsSnapshot;
-  if (reply.needsSnapshot && raft.lastApplied >= reply.hintIndex) {
+  progress.isDamaged = neededSnapshot !== null;
+  if (neededSnapshot !== null && raft.lastApplied >= neededSnapshot) {
     startSendingSnapshot(raft, peer, progress);
   }
 }
@@ -306,7 +315,7 @@ function onMismatch(
   raft: Raft,
   progress: Progress,
   args: AppendEntriesArgs,
-  reply: AppendEntriesReply,
+  hint: ConflictHint,
 ): void {
   if (progress.mode === 'snapshot') return;
   if (args.prevLogIndex <= progress.matchIndex) {
@@ -316,8 +325,8 @@ function onMismatch(
   // The reply is stale if the leader is now probing a different index.
   if (progress.mode === 'probe' && progress.nextIndex !== args.prevLogIndex + 1) return;
   const shared = raft.log.lastIndexWithTermAtMost(
-    Math.min(reply.hintIndex, args.prevLogIndex - 1),
-    reply.hintTerm,
+    Math.min(hint.index, args.prevLogIndex - 1),
+    hint.term,
   );
   progress.backToProbe(shared + 1);
 }
@@ -420,15 +429,15 @@ interface Decision {
 
 /** Implements the AppendEntries box of Figure 2. Returns null to send no reply. */
 export function handleAppendEntries(raft: Raft, args: AppendEntriesArgs): Decision | null {
-  if (args.term < raft.currentTerm) return reject(raft, 0, 0);
+  if (args.term < raft.currentTerm) return reject(raft, rejection(raft));
   raft.followLeader(args.term, args.leaderId);
   if (raft.pendingInstall) return handleWhileInstalling(raft, args);
 
   // A member that has just joined cannot accept entries until a snapshot has given it the state
   // machine's data and the configuration.
-  if (raft.isAwaitingFirstSnapshot) return reject(raft, 0, 0, true);
+  if (raft.isAwaitingFirstSnapshot) return reject(raft, firstSnapshotRequest(raft));
   const mismatch = findMismatch(raft, args);
-  if (mismatch) return reject(raft, mismatch.index, mismatch.term);
+  if (mismatch) return reject(raft, rejection(raft, mismatch));
   appendNew(raft, args.entries);
   const matching = args.prevLogIndex + args.entries.length;
   raft.disk.saveLog(); // the leader waits for this write, so start it before the applier runs
@@ -436,20 +445,7 @@ export function handleAppendEntries(raft: Raft, args: AppendEntriesArgs): Decisi
   raft.leaderSavedIndex = Math.max(raft.leaderSavedIndex, args.leaderSavedIndex);
   raft.raiseCommitIndex(committedWithLeader(raft));
   raft.leaderReplicatedIndex = args.replicatedIndex;
-  const { currentTerm: term, neededSnapshot } = raft;
-  return {
-    reply: {
-      term,
-      success: true,
-      hintIndex: neededSnapshot ?? 0,
-      hintTerm: 0,
-      needsSnapshot: neededSnapshot !== null,
-      isWatched: raft.ports.stateMachine.isWatched,
-      hasDiverged: false,
-      commitIndex: raft.commitIndex,
-    },
-    saved: raft.disk.untilSaved(matching),
-  };
+  return { reply: acceptance(raft), saved: raft.disk.untilSaved(matching) };
 }
 
 /**
@@ -461,40 +457,15 @@ function handleWhileInstalling(raft: Raft, args: AppendEntriesArgs): Decision | 
   if (args.entries.length > 0) return null;
   // Echo prevLogIndex and prevLogTerm as the conflict hint, so that the leader does not conclude
   // that this member has lost acknowledged entries.
-  return reject(raft, args.prevLogIndex, args.prevLogTerm);
+  return reject(raft, rejection(raft, { index: args.prevLogIndex, term: args.prevLogTerm }));
 }
 
-function reject(
-  raft: Raft,
-  hintIndex: LogIndex,
-  hintTerm: number,
-  needsSnapshot = false,
-): Decision {
-  const reply = { ...rejection(raft), hintIndex, hintTerm, needsSnapshot };
+function reject(raft: Raft, reply: AppendEntriesReply): Decision {
   return { reply, saved: raft.disk.untilHardStateSaved() };
 }
 
-function rejection(raft: Raft): AppendEntriesReply {
-  return {
-    term: raft.currentTerm,
-    success: false,
-    hintIndex: 0,
-    hintTerm: 0,
-    needsSnapshot: false,
-    isWatched: false,
-    hasDiverged: false,
-    commitIndex: raft.commitIndex,
-  };
-}
-
-/**
- * Returns null if the log contains (prevLogTerm, prevLogIndex). Otherwise returns the conflict
- * hint, which consists of the last index that may match and the term at that index.
- */
-function findMismatch(
-  raft: Raft,
-  args: AppendEntriesArgs,
-): { readonly index: LogIndex; readonly term: number } | null {
+/** Returns null if the log has an entry with prevLogTerm at prevLogIndex. */
+function findMismatch(raft: Raft, args: AppendEntriesArgs): ConflictHint | null {
   const { log } = raft;
   // A compacted entry counts as a match, because it is committed, and hasDivergedFrom has already
   // checked the leader's log for conflicts with committed entries.

@@ -24,7 +24,7 @@ export function transferLeadership(
     settle(null);
   } else if (!raft.configuration.voters.includes(target)) {
     settle(new TransferError(`member ${formatId(target)} is not a voter of this cluster`));
-  } else if (raft.progress.get(target)?.needsSnapshot) {
+  } else if (raft.progress.get(target)?.isDamaged) {
     settle(
       new TransferError(`the data of member ${formatId(target)} is damaged and is being replaced`),
     );
@@ -52,7 +52,7 @@ export function bestSuccessor(
   let best: [MemberId, Progress] | null = null;
   for (const peer of raft.configuration.voters.filter(isCandidate)) {
     const progress = raft.progress.get(peer);
-    if (!progress || progress.needsSnapshot) continue;
+    if (!progress || progress.isDamaged) continue;
     if (!best || isBetter(progress, best[1])) best = [peer, progress];
   }
   return best?.[0] ?? null;
