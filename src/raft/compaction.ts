@@ -128,8 +128,8 @@ function compactionTarget(raft: Raft, persistedIndex: LogIndex): LogIndex {
 function* neededByPeers(raft: Raft): Generator<LogIndex> {
   for (const marker of raft.outgoingSnapshots) yield marker.index;
   const oldest = raft.ports.clock.now() - raft.options.electionTimeoutMs;
-  for (const { matchIndex, lastAckAt } of raft.progress.values()) {
+  for (const { matchIndex, liveness } of raft.progress.values()) {
     // Skip a peer that needs entries which are already deleted, because it gets a snapshot anyway.
-    if (lastAckAt >= oldest && matchIndex >= raft.log.marker.index) yield matchIndex;
+    if (liveness.lastAckAt >= oldest && matchIndex >= raft.log.marker.index) yield matchIndex;
   }
 }

@@ -69,13 +69,14 @@ export function judgeHealth(raft: Raft, id: MemberId): FollowerHealth {
   const progress = raft.progress.get(id);
   if (progress === undefined) return UNKNOWN;
   const now = raft.ports.clock.now();
-  const stalledMs = now - progress.advancedAt;
-  const behindMs = now - progress.caughtUpAt;
+  const { advancedAt, caughtUpAt, lastAckAt } = progress.liveness;
+  const stalledMs = now - advancedAt;
+  const behindMs = now - caughtUpAt;
   const isBehind = behindMs >= BEHIND_AFTER * electionTimeoutMs;
   return {
     isHealthy: progress.matchIndex > 0 && stalledMs < maxStalledMs && !isBehind,
     stalledMs,
-    silentMs: now - progress.lastAckAt,
+    silentMs: now - lastAckAt,
     behindMs,
     storedIndex: progress.matchIndex,
   };
@@ -89,7 +90,7 @@ export function judgeHealth(raft: Raft, id: MemberId): FollowerHealth {
  */
 export function reachesQuorum({ configuration, progress, options }: Raft): boolean {
   return hasQuorum(configuration, (voter) => {
-    const { lostAt = -Infinity, advancedAt = 0 } = progress.get(voter) ?? {};
+    const { lostAt = -Infinity, advancedAt = 0 } = progress.get(voter)?.liveness ?? {};
     return lostAt - advancedAt < UNREACHED_AFTER * options.electionTimeoutMs;
   });
 }

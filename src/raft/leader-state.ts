@@ -1,5 +1,6 @@
 import { formatId } from '../lib/ids.js';
 import { TransferError } from './errors.js';
+import { Liveness } from './liveness.js';
 import type { Configuration, LogIndex, MemberId, Term } from './messages.js';
 
 /*
@@ -37,40 +38,10 @@ export class Progress {
   /** The number of unanswered AppendEntries requests, not counting those that carry no entries. */
   inflight = 0;
   /**
-   * The clock reading (ms) at which the peer last replied in this term. Used by the quorum check.
-   */
-  lastAckAt: number;
-  /**
-   * The clock reading (ms) at which the peer last stored entries or a snapshot chunk, or confirmed
-   * that it has the whole log. See health.ts.
-   */
-  advancedAt: number;
-  /**
-   * The clock reading (ms) at which a message with entries or a snapshot chunk last went
-   * unanswered.
-   */
-  lostAt = -Infinity;
-  /**
-   * The peer is known to have stored every entry that was committed up to this clock reading (ms).
-   */
-  caughtUpAt = -Infinity;
-  /**
-   * The commit index that the peer must reach for `caughtUpAt` to advance, and the clock reading
-   * (ms) at which the leader had that commit index.
-   */
-  #goal: LogIndex = 0;
-  #goalAt = -Infinity;
-  /**
    * The clock reading (ms) at which the last heartbeat was sent. A message with entries does not
    * count as a heartbeat, because such a message may take a long time to arrive over a slow link.
    */
   heartbeatAt = -Infinity;
-  /**
-   * The clock reading (ms) at which the leader sent the latest message that the peer has accepted.
-   * In contrast, lastAckAt records when the leader read a reply, which can be long after the peer
-   * sent it.
-   */
-  acceptedAt = -Infinity;
   /** Highest confirmation round that the peer has replied to: see ReadRounds. */
   ackedRound = 0;
   /**
@@ -92,13 +63,12 @@ export class Progress {
   isLogCompared = false;
 
   /**
-   * Index of the entry that removed the peer, or null. A removed peer does not count towards any
-   * majority. It keeps receiving the log so that it learns of its removal (thesis 4.2.2). The
-   * leader stops sending once the peer knows that this entry is committed, or at `leaveDeadline`.
+   * Set if the peer was removed. A removed peer does not count towards any majority. It keeps
+   * receiving the log so that it learns of its removal (thesis 4.2.2). The leader stops sending
+   * once the peer knows that the entry at `index` is committed, or at the `deadline` (ms).
    */
-  leftAt: LogIndex | null = null;
-  /** The clock reading (ms) at which the leader stops sending the log to a removed peer. */
-  leaveDeadline = Infinity;
+  removal: { readonly index: LogIndex; readonly deadline: number } | null = null;
+  readonly liveness: Liveness;
 
   /** @param maxInflight the maximum value of `inflight` in the mode `replicate` */
   constructor(
@@ -107,7 +77,7 @@ export class Progress {
     private readonly maxInflight: number,
   ) {
     this.nextIndex = nextIndex;
-    this.lastAckAt = this.advancedAt = now;
+    this.liveness = new Liveness(now);
   }
 
   /** Whether the leader must wait for a reply before it sends more entries to the peer. */
@@ -143,14 +113,6 @@ export class Progress {
     this.nextIndex = Math.max(this.nextIndex, this.matchIndex + 1);
   }
 
-  /** Updates `caughtUpAt`. Called after each successful reply to AppendEntries. */
-  trackCatchUp(commitIndex: LogIndex): void {
-    if (this.matchIndex < this.#goal) return;
-    this.caughtUpAt = this.matchIndex >= commitIndex ? this.lastAckAt : this.#goalAt;
-    this.#goal = commitIndex;
-    this.#goalAt = this.lastAckAt;
-  }
-
   /** Searches again for the point where the logs match. */
   backToProbe(nextIndex: LogIndex): void {
     this.mode = 'probe';
@@ -172,7 +134,7 @@ interface Leader {
 }
 
 /**
- * Creates a Progress for each new member, and marks removed members as leaving.
+ * Creates a Progress for each new member, and marks the members that were removed.
  *
  * @param nextIndex the initial nextIndex of the new members
  */
@@ -185,13 +147,13 @@ export function trackMembers(
   const others = [...voters, ...learners].filter((member) => member !== id);
   for (const peer of others) {
     const known = progress.get(peer);
-    if (known) known.leftAt = null;
+    if (known) known.removal = null;
     else progress.set(peer, new Progress(nextIndex, now, options.maxInflightAppends));
   }
   for (const [peer, known] of progress) {
-    if (others.includes(peer) || known.leftAt !== null) continue;
-    known.leftAt = log.configurationIndex;
-    known.leaveDeadline = now + REMOVED_PEER_TIMEOUTS * options.electionTimeoutMs;
+    if (others.includes(peer) || known.removal !== null) continue;
+    const deadline = now + REMOVED_PEER_TIMEOUTS * options.electionTimeoutMs;
+    known.removal = { index: log.configurationIndex, deadline };
   }
 }
 
@@ -207,7 +169,7 @@ export function isHigherTermOfRemovedPeer(
   peer: MemberId,
   term: Term,
 ): boolean {
-  return term > currentTerm && (progress.get(peer)?.leftAt ?? null) !== null;
+  return term > currentTerm && (progress.get(peer)?.removal ?? null) !== null;
 }
 
 /**

@@ -71,8 +71,8 @@ function appendConfiguration(raft: Raft, next: Configuration, payload: Uint8Arra
  */
 export function dropRemovedPeers(raft: Raft): void {
   const now = raft.ports.clock.now();
-  for (const [peer, { leftAt, leaveDeadline }] of raft.progress) {
-    if (leftAt !== null && leftAt <= raft.commitIndex && leaveDeadline <= now) {
+  for (const [peer, { removal }] of raft.progress) {
+    if (removal !== null && removal.index <= raft.commitIndex && removal.deadline <= now) {
       raft.progress.delete(peer);
     }
   }

@@ -368,13 +368,14 @@ export class Raft {
   /**
    * Whether a majority of the voters have a timestamp that lies within the last election timeout.
    *
-   * @param time the name of the Progress field that holds the timestamp
+   * @param time the name of the field of Liveness that holds the timestamp
    */
   #hasRecentQuorum(time: 'lastAckAt' | 'acceptedAt'): boolean {
     const oldest = this.ports.clock.now() - this.options.electionTimeoutMs;
     return hasQuorum(
       this.configuration,
-      (voter) => voter === this.id || (this.progress.get(voter)?.[time] ?? -Infinity) >= oldest,
+      (voter) =>
+        voter === this.id || (this.progress.get(voter)?.liveness[time] ?? -Infinity) >= oldest,
     );
   }
 

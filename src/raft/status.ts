@@ -1,7 +1,6 @@
 import type { RaftCounts } from './counts.js';
 import type { EntryTimesView } from './entry-times.js';
 import { type FollowerHealth, judgeHealth } from './health.js';
-import type { Progress } from './leader-state.js';
 import type { RaftLog } from './log.js';
 import { changeRefusal } from './membership.js';
 import type { Configuration, LogIndex, MemberId, Role, Term } from './messages.js';
@@ -14,8 +13,12 @@ import { bestSuccessor } from './rpc/timeout-now.js';
  */
 const OUTAGE_TIMEOUTS = 3;
 
-/** What the leader knows about one peer. */
-export type FollowerStatus = Readonly<Pick<Progress, 'matchIndex' | 'lastAckAt' | 'isDamaged'>>;
+/** What the leader knows about one peer. See `Progress`. */
+export interface FollowerStatus {
+  readonly matchIndex: LogIndex;
+  readonly isDamaged: boolean;
+  readonly liveness: { readonly lastAckAt: number };
+}
 
 /** A view of the log entries that follow the last snapshot, including uncommitted ones. */
 export type LogView = Pick<

@@ -146,7 +146,7 @@ export class NoSpaceAlarm {
     const downSince = clock.now() - TIMEOUTS_UNTIL_DOWN * electionTimeoutMs;
     for (const alarm of kv().alarms.list(AlarmType.noSpace)) {
       if (!alarm.isAutomatic || alarm.memberId === memberId) continue;
-      const lastAckAt = consensus.followers.get(alarm.memberId)?.lastAckAt ?? -Infinity;
+      const lastAckAt = consensus.followers.get(alarm.memberId)?.liveness.lastAckAt ?? -Infinity;
       if (lastAckAt < downSince) this.#set(AlarmAction.deactivate, {}, alarm.memberId);
     }
   }

@@ -155,13 +155,13 @@ async function appendEntriesTo(
   args: AppendEntriesArgs,
 ): Promise<void> {
   const sentAt = raft.ports.clock.now();
-  const { matchIndex: acknowledged } = progress;
+  const { matchIndex: acknowledged, liveness } = progress;
   const reply = await raft.ports.transport.appendEntries(peer, args);
   if (raft.stopped) return;
   if (args.entries.length > 0) progress.inflight--;
   // A diverged peer is treated as if it had not replied.
   if (reply?.hasDiverged) return raft.ports.onDivergence?.(peer);
-  if (reply?.term === args.term) progress.acceptedAt = Math.max(progress.acceptedAt, sentAt);
+  if (reply?.term === args.term) liveness.acceptedAt = Math.max(liveness.acceptedAt, sentAt);
   if (reply) onAppendEntriesReply(raft, peer, args, reply, acknowledged);
   else onAppendEntriesLost(raft, peer, progress, args);
 }
@@ -202,7 +202,7 @@ function onAppendEntriesReply(
   if (args.logSummary && reply.commitIndex <= args.logSummary.lastIndex) {
     progress.isLogCompared = true;
   }
-  progress.lastAckAt = raft.ports.clock.now();
+  progress.liveness.lastAckAt = raft.ports.clock.now();
   confirmRound(raft, progress, args.round);
   if (reply.success) {
     progress.isWatched = reply.isWatched;
@@ -227,11 +227,13 @@ function onAppendEntriesReply(
  */
 function knowsItsRemoval(
   { commitIndex }: Raft,
-  { leftAt, matchIndex }: Progress,
+  { removal, matchIndex }: Progress,
   { leaderCommit }: AppendEntriesArgs,
   { success }: AppendEntriesReply,
 ): boolean {
-  return leftAt !== null && success && leftAt <= Math.min(commitIndex, matchIndex, leaderCommit);
+  return (
+    removal !== null && success && removal.index <= Math.min(commitIndex, matchIndex, leaderCommit)
+  );
 }
 
 /**
@@ -297,8 +299,9 @@ function onMatch(raft: Raft, progress: Progress, args: AppendEntriesArgs): void 
   const matched = args.prevLogIndex + args.entries.length;
   const hasAdvanced = matched > progress.matchIndex;
   progress.raiseMatch(matched);
-  progress.trackCatchUp(raft.commitIndex);
-  if (hasAdvanced || matched === raft.log.lastIndex) progress.advancedAt = progress.lastAckAt;
+  const { liveness } = progress;
+  liveness.trackCatchUp(progress.matchIndex, raft.commitIndex);
+  if (hasAdvanced || matched === raft.log.lastIndex) liveness.advancedAt = liveness.lastAckAt;
   if (progress.mode === 'probe' && args.entries.length > 0) progress.mode = 'replicate';
   if (!hasAdvanced) return;
   raft.advanceCommitIndex();
@@ -341,7 +344,7 @@ function onAppendEntriesLost(
   args: AppendEntriesArgs,
 ): void {
   progress.isLogCompared = false;
-  if (args.entries.length > 0) progress.lostAt = raft.ports.clock.now();
+  if (args.entries.length > 0) progress.liveness.lostAt = raft.ports.clock.now();
   if (raft.progress.get(peer) === progress) sendAgain(progress, args);
 }
 

@@ -31,8 +31,8 @@ const TIMEOUTS_UNTIL_DOWN = 3;
  * attempt would stall with the snapshot open. An open snapshot keeps the leader from freeing the
  * disk space of deleted data.
  */
-export function isResponding({ ports, options }: Raft, { lastAckAt }: Progress): boolean {
-  return ports.clock.now() - lastAckAt < TIMEOUTS_UNTIL_DOWN * options.electionTimeoutMs;
+export function isResponding({ ports, options }: Raft, { liveness }: Progress): boolean {
+  return ports.clock.now() - liveness.lastAckAt < TIMEOUTS_UNTIL_DOWN * options.electionTimeoutMs;
 }
 
 /**
@@ -97,6 +97,7 @@ async function sendChunks(
   snapshot: OutgoingSnapshot,
   term: number,
 ): Promise<boolean> {
+  const { liveness } = progress;
   const attemptId = raft.ports.random.below(2 ** 32);
   const { termHistory } = raft.log.summary(snapshot.marker.index);
   const checksum = raft.log.checksumAt(snapshot.marker.index);
@@ -117,7 +118,7 @@ async function sendChunks(
     const reply = await raft.ports.transport.installSnapshot(peer, args);
     if (!isCurrent(raft, peer, progress, term)) return false;
     if (!reply) {
-      progress.lostAt = raft.ports.clock.now();
+      liveness.lostAt = raft.ports.clock.now();
       if (!isResponding(raft, progress)) return false;
       unansweredChunks++;
       // Give the connection to the peer time to reopen.
@@ -128,8 +129,8 @@ async function sendChunks(
       return false;
     }
     unansweredChunks = 0;
-    progress.lastAckAt = raft.ports.clock.now();
-    if (reply.installed || reply.nextOffset > offset) progress.advancedAt = progress.lastAckAt;
+    liveness.lastAckAt = raft.ports.clock.now();
+    if (reply.installed || reply.nextOffset > offset) liveness.advancedAt = liveness.lastAckAt;
     if (reply.installed) return true;
     if (reply.nextOffset === offset + data.length && following) {
       offset += data.length;

@@ -59,9 +59,8 @@ export function bestSuccessor(
 }
 
 function isBetter(a: Progress, b: Progress): boolean {
-  return (
-    a.matchIndex > b.matchIndex || (a.matchIndex === b.matchIndex && a.lastAckAt > b.lastAckAt)
-  );
+  if (a.matchIndex !== b.matchIndex) return a.matchIndex > b.matchIndex;
+  return a.liveness.lastAckAt > b.liveness.lastAckAt;
 }
 
 /**

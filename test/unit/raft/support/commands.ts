@@ -241,7 +241,7 @@ export const COMMANDS: Record<string, Command> = {
   progress: each(({ name }, { cluster, see }) => {
     for (const [id, peer] of cluster.raft(name).progress) {
       const numbers = `match=${peer.matchIndex} next=${peer.nextIndex} inflight=${peer.inflight}`;
-      const left = peer.leftAt === null ? '' : ' left';
+      const left = peer.removal === null ? '' : ' left';
       see(`${name} of ${cluster.formatId(id)}: ${peer.mode} ${numbers}${left}`);
     }
   }),
