@@ -1,10 +1,10 @@
 import type { Ticket } from '../../admission/admission.js';
-import { TRUSTED } from '../../kv/auth/permissions.js';
+import { type Credentials, TRUSTED } from '../../kv/auth/permissions.js';
 import { capabilityRefusal, COMMANDS } from '../../kv/command-table.js';
 import { CommandKind, encodeCommand } from '../../kv/commands.js';
 import type { KvError } from '../../kv/errors.js';
 import type { KvResult } from '../../kv/results.js';
-import type { Write } from '../../kv/txn-cost.js';
+import type { Write, WriteCost } from '../../kv/txn-cost.js';
 import type { RaftNode } from '../../raft/node.js';
 import { MEMBER_BUDGET } from '../../rpc/handlers.js';
 import { AS_ROOT, withRevision } from '../auth.js';
@@ -14,7 +14,7 @@ import { type MemberError, OVERLOADED } from '../errors.js';
 import type { NoSpaceAlarm } from '../space/no-space-alarm.js';
 import { type PendingProposals, writeRefusal } from './proposals.js';
 import { type RequestDurations, requestMetricName } from './request-durations.js';
-import { estimateCost, laneOf, weighWrite } from './write-costs.js';
+import { estimateCost, laneOf, weighWrite, type WriteLane } from './write-costs.js';
 
 /**
  * The fraction of the leader's limit on uncommitted bytes that one member's writes can use. This
@@ -23,6 +23,18 @@ import { estimateCost, laneOf, weighWrite } from './write-costs.js';
  * apart.
  */
 const LOG_PART = 1 / 4;
+
+/** A write that has passed the first checks. */
+interface CheckedWrite {
+  readonly kind: CommandKind;
+  readonly request: Uint8Array;
+  readonly call: RequestContext;
+  readonly done: Done<KvResult>;
+  readonly cost: WriteCost;
+  readonly credentials: Credentials | null;
+  /** A clock reading (ms). */
+  readonly begunAt: number;
+}
 
 /**
  * Turns a write into a command, and proposes it to the leader. All writes take this path, except
@@ -61,50 +73,71 @@ export class Proposer {
     done: Done<KvResult>,
     decoded?: Write,
   ): void {
-    const { clock, consensus, admission, raft } = this.context;
+    const { clock, kv } = this.context;
     const lane = laneOf(kind, decoded);
-    const { budget: { owner, requestBytes } = MEMBER_BUDGET, remainingMs = Infinity } = call;
-    if (
-      lane === 'writes' &&
-      call.unreadMs &&
-      admission.refusesUnread(owner, remainingMs, call.unreadMs, call.isFlooding)
-    ) {
-      return this.#refuse(OVERLOADED, done);
-    }
-    const cost = estimateCost(this.context.kv(), decoded, call.caller ?? null);
-    const maxRequestBytes = COMMANDS[kind].isSizeLimited ? this.context.maxRequestBytes : Infinity;
-    const invalid = writeRefusal(consensus, request.length, maxRequestBytes) ?? cost.refusal;
-    if (invalid) return this.#refuse(invalid, done);
+    if (lane === 'writes' && this.#isOverloaded(call)) return this.#refuse(OVERLOADED, done);
+    const cost = estimateCost(kv(), decoded, call.caller ?? null);
+    const refusal = this.#checkRequest(kind, request) ?? cost.refusal;
+    if (refusal) return this.#refuse(refusal, done);
+    const credentials = this.#credentialsFor(kind, call);
+    this.#admit(lane, { kind, request, call, done, cost, credentials, begunAt: clock.now() });
+  }
 
+  /** Whether the request has waited too long in the buffers of its connection. */
+  #isOverloaded(call: RequestContext): boolean {
+    const { budget = MEMBER_BUDGET, remainingMs = Infinity, unreadMs, isFlooding } = call;
+    if (!unreadMs) return false;
+    return this.context.admission.refusesUnread(budget.owner, remainingMs, unreadMs, isFlooding);
+  }
+
+  #checkRequest(kind: CommandKind, request: Uint8Array): MemberError | null {
+    const { consensus, maxRequestBytes } = this.context;
+    const maxBytes = COMMANDS[kind].isSizeLimited ? maxRequestBytes : Infinity;
+    return writeRefusal(consensus, request.length, maxBytes);
+  }
+
+  /**
+   * Must be called before the write waits for admission. If users or roles change during the wait,
+   * the command then carries an old auth revision, and the state machine rejects it.
+   */
+  #credentialsFor(kind: CommandKind, call: RequestContext): Credentials | null {
     // If a trusted caller changes users or roles, propose the change in the name of the user
     // `root`. Other members accept such a change only if it names the user who makes it
     // (`admitForwardedCommand`).
     const caller = kind === CommandKind.auth && call.caller === TRUSTED ? AS_ROOT : call.caller;
-    // Read the auth revision before the write waits for admission. If users or roles change during
-    // the wait, the command then carries an old auth revision, and the state machine rejects it.
-    const credentials = caller ? withRevision(this.context.kv().auth, caller) : null;
-    const now = clock.now();
-    const start = (ticket: Ticket): void => {
-      const refusal =
-        this.noSpaceAlarm.reserveSpace(kind, request, cost.copiedBytes) ??
-        capabilityRefusal(kind, this.context.kv().commandVersion);
-      if (refusal) {
-        ticket.leave(false);
-        return this.#refuse(refusal, done);
-      }
-      const deadline = now + this.context.requestTimeoutMs;
-      const timed = this.durations.timed(requestMetricName(kind, request), done, now, ticket);
-      const sequence = this.pending.add(timed, deadline, consensus.term);
-      const payload = encodeCommand(kind, this.pending.bootId, sequence, request, credentials);
-      this.#send(sequence, payload, call, deadline);
-    };
+    return caller ? withRevision(this.context.kv().auth, caller) : null;
+  }
+
+  /** Starts the write when admission control has room for it. */
+  #admit(lane: WriteLane, write: CheckedWrite): void {
+    const { admission, raft } = this.context;
+    const { request, call, cost, begunAt } = write;
     // A small write can keep a large request in memory, even after its call was cancelled.
-    const bytes = Math.max(request.length, requestBytes);
+    const bytes = Math.max(request.length, call.budget?.requestBytes ?? 0);
     const weight = weighWrite(cost, bytes / (LOG_PART * raft.maxUncommittedBytes));
-    admission.lanes[lane].enter(call, weight, now, start, (error) => {
+    const start = (ticket: Ticket) => this.#start(write, ticket);
+    admission.lanes[lane].enter(call, weight, begunAt, start, (error) => {
       this.#refused++;
-      done(error);
+      write.done(error);
     });
+  }
+
+  /** Reserves space, makes the write pending until it is applied, and sends it to the leader. */
+  #start(write: CheckedWrite, ticket: Ticket): void {
+    const { kv, consensus, requestTimeoutMs } = this.context;
+    const { kind, request, call, done, cost, credentials, begunAt } = write;
+    const refusal =
+      this.noSpaceAlarm.reserveSpace(kind, request, cost.copiedBytes) ??
+      capabilityRefusal(kind, kv().commandVersion);
+    if (refusal) {
+      ticket.leave(false);
+      return this.#refuse(refusal, done);
+    }
+    const deadline = begunAt + requestTimeoutMs;
+    const timed = this.durations.timed(requestMetricName(kind, request), done, begunAt, ticket);
+    const sequence = this.pending.add(timed, deadline, consensus.term);
+    const payload = encodeCommand(kind, this.pending.bootId, sequence, request, credentials);
+    this.#send(sequence, payload, call, deadline);
   }
 
   #refuse(error: KvError | MemberError, done: Done<KvResult>): void {

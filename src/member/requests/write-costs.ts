@@ -48,8 +48,10 @@ export function weighWrite(cost: WriteCost, sizePart = 0): number {
   return Math.max(1, Math.round(part * MAX_WEIGHT));
 }
 
+export type WriteLane = 'writes' | 'urgentWrites';
+
 /** The lane in which a command waits for admission. */
-export function laneOf(kind: CommandKind, write: Write | undefined): 'writes' | 'urgentWrites' {
+export function laneOf(kind: CommandKind, write: Write | undefined): WriteLane {
   if (!write) return COMMANDS[kind].lane;
   return isUrgent(write) ? 'urgentWrites' : 'writes';
 }
