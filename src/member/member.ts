@@ -1,3 +1,5 @@
+import type { Admission } from '../admission/admission.js';
+import type { TurnScheduler } from '../admission/turn-scheduler.js';
 import type { Backup } from '../backup/format/writer.js';
 import { AlarmType } from '../kv/alarms.js';
 import { CommandKind } from '../kv/commands.js';
@@ -6,16 +8,26 @@ import { isReadOnlyTxn } from '../kv/txn.js';
 import type { RaftkvError } from '../lib/errors.js';
 import { formatId } from '../lib/ids.js';
 import { hasQuorum } from '../raft/node.js';
-import { type MemberApi, promised, type RequestContext } from './api.js';
-import { localContext } from './context.js';
+import type { RaftStatus } from '../raft/status.js';
+import { type MemberApi, type MemberRecord, promised, type RequestContext } from './api.js';
+import type { MemberAuth } from './auth.js';
+import type { SelfManagement } from './autopilot/self-management.js';
+import { type KvReader, localContext } from './context.js';
 import type { Environment } from './environment.js';
 import { MemberError, stoppedError } from './errors.js';
+import type { KnownMembers } from './identity/known-members.js';
+import type { MemberIdentity } from './identity/member-identity.js';
+import type { Leases } from './leases/leases.js';
+import type { CorruptionChecker } from './maintenance/corruption-check.js';
+import type { Maintenance } from './maintenance/maintenance.js';
 import { requireUploadFits } from './maintenance/restore-check.js';
 import { type MemberDisk, openMemberDisk } from './member-disk.js';
-import { REMOVED_TEXT } from './membership/membership.js';
+import { type Membership, REMOVED_TEXT } from './membership/membership.js';
 import type { MemberOptions } from './options.js';
+import type { Repair } from './repair.js';
 import { measureStages } from './requests/stages.js';
-import { wire } from './wiring.js';
+import type { StatusReporter } from './status/cluster-status.js';
+import { type MemberParts, wire } from './wiring.js';
 
 export interface MemberPorts extends Environment {
   /**
@@ -39,43 +51,43 @@ export interface MemberPorts extends Environment {
  * pending requests fail. The disk is closed last, when the long-running tasks have ended.
  */
 export class Member implements MemberApi {
-  readonly memberId;
-  readonly clusterId;
-  readonly electionTimeoutMs;
-  readonly scheduler;
-  readonly admission;
-  readonly consensus;
+  readonly memberId: bigint;
+  readonly clusterId: bigint;
+  readonly electionTimeoutMs: number;
+  readonly scheduler: TurnScheduler;
+  readonly admission: Admission;
+  readonly consensus: RaftStatus;
   /**
    * Returns the state machine. Call `kv()` again after each `await`, because a snapshot may have
    * replaced the state machine.
    */
-  readonly kv;
-  readonly members;
+  readonly kv: () => KvReader;
+  readonly members: () => readonly MemberRecord[];
 
-  readonly auth;
-  readonly leases;
-  readonly maintenance;
-  readonly membership;
-  readonly selfManagement;
-  readonly identity;
-  readonly knownMembers;
-  readonly corruption;
-  readonly repair;
-  readonly reporter;
+  readonly auth: MemberAuth;
+  readonly leases: Leases;
+  readonly maintenance: Maintenance;
+  readonly membership: Membership;
+  readonly selfManagement: SelfManagement;
+  readonly identity: MemberIdentity;
+  readonly knownMembers: KnownMembers;
+  readonly corruption: CorruptionChecker;
+  readonly repair: Repair;
+  readonly reporter: StatusReporter;
   /** Counters since the start of the member, for the metrics. */
-  readonly meters;
+  readonly meters: MemberParts['meters'];
   /** Answers the requests of peers. */
-  readonly peerHandler;
+  readonly peerHandler: MemberParts['peerHandler'];
 
   // The most frequent calls. MemberApi describes them.
-  readonly propose;
-  readonly range;
-  readonly linearizableRead;
-  readonly watch;
-  readonly status;
+  readonly propose: MemberApi['propose'];
+  readonly range: MemberApi['range'];
+  readonly linearizableRead: MemberApi['linearizableRead'];
+  readonly watch: MemberApi['watch'];
+  readonly status: MemberApi['status'];
 
-  readonly #disk;
-  readonly #parts;
+  readonly #disk: MemberDisk;
+  readonly #parts: MemberParts;
   #tasks: Promise<unknown> = Promise.resolve();
   #stopping: Promise<void> | null = null;
 
@@ -122,7 +134,7 @@ export class Member implements MemberApi {
   }
 
   /** Gives tests and the simulator access to all parts. No other code may call it. */
-  static inspect(member: Member) {
+  static inspect(member: Member): MemberParts {
     return member.#parts;
   }
 

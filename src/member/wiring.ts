@@ -43,6 +43,8 @@ import { runMajorityCheck } from './status/majority-check.js';
 import { runWatchCatchUp } from './watches/catch-up.js';
 import { WatchHub } from './watches/hub.js';
 
+export type MemberParts = ReturnType<typeof wire>;
+
 /**
  * Creates the parts of a member and passes each part its dependencies. This is the only function
  * that knows all the parts, so it is written as one list to be read from top to bottom.
