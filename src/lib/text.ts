@@ -1,4 +1,9 @@
-/* Formats times for messages. */
+/* Formats counts and times for messages. */
+
+/** Returns a text such as `1 key` or `2 keys`. */
+export function pluralize(count: number, noun: string): string {
+  return `${count} ${noun}${count === 1 ? '' : 's'}`;
+}
 
 /** Formats a time in UTC, without milliseconds. */
 export function formatTime(unixMs: number): string {

@@ -8,7 +8,7 @@ import { urls, voterCount } from '../../config/option.js';
 import { toUrls } from '../../config/urls.js';
 import { asError } from '../../lib/errors.js';
 import { formatId, hasStarted, shownName } from '../../lib/ids.js';
-import { counted } from '../../member/status/checks.js';
+import { pluralize } from '../../lib/text.js';
 import { notStoring } from '../../member/status/verdict.js';
 import {
   type AlarmMember,
@@ -185,7 +185,7 @@ const memberCommands = [
       const line = `Number of voters set to ${voters} (was ${previousVoters})`;
       if (members >= voters) return line;
       const advice = `start ${voters - members} more`;
-      return `${line}\nThe cluster has ${counted(members, 'member')}: ${advice}`;
+      return `${line}\nThe cluster has ${pluralize(members, 'member')}: ${advice}`;
     },
   }),
 ];

@@ -9,7 +9,7 @@ import { createPeerSecret } from '../../config/peer-secret.js';
 import { IS_WINDOWS } from '../../lib/files.js';
 import { sendRequest } from '../../lib/http.js';
 import { shellExport, shellWord } from '../../lib/shell.js';
-import { counted } from '../../member/status/checks.js';
+import { pluralize } from '../../lib/text.js';
 import { defineCommand } from '../command.js';
 import { badArguments, commandError } from '../failure.js';
 import { integer, toggle, value } from '../flags.js';
@@ -281,7 +281,7 @@ function welcome(
   const endpoints = children.map(({ clientPort }) => `127.0.0.1:${clientPort}`);
   const kill = `${SHELL.kill} ${leader.server.pid}`;
   return [
-    `${counted(children.length, 'member')} in ${directory} ` +
+    `${pluralize(children.length, 'member')} in ${directory} ` +
       '(Ctrl-C stops the cluster and keeps the data; to delete the data, start with --fresh)',
     ...children.map(
       ({ name, server, logFile }, at) =>

@@ -2,7 +2,7 @@ import { ClientError, hasReason } from '../../client/errors.js';
 import { SystemClock } from '../../lib/clock.js';
 import { groupBy } from '../../lib/group-by.js';
 import { formatPaddedId } from '../../lib/ids.js';
-import { counted } from '../../member/status/checks.js';
+import { pluralize } from '../../lib/text.js';
 import { LeaseService, ResponseHeader } from '../../rpc/generated/etcdserverpb.js';
 import { ClusterStatusService } from '../../rpc/generated/raftkv.status.js';
 import { EtcdError } from '../../rpc/status.js';
@@ -114,7 +114,7 @@ const revokeAll = defineCommand({
         for (const { id } of remaining) await client.leaseRevoke(id).catch(ignoreExpired);
       };
       await Promise.all(Array.from({ length: CONCURRENT_REVOCATIONS }, revokeRemaining));
-      await writeLine(`revoked ${counted(owned.length, 'lease')}`);
+      await writeLine(`revoked ${pluralize(owned.length, 'lease')}`);
     }),
 });
 

@@ -4,7 +4,7 @@ import type { Client } from '../../client/client.js';
 import { keyOf } from '../../client/messages.js';
 import { RESERVED } from '../../coordination/recipes/own-keys.js';
 import { StringMap } from '../../lib/seeded-map.js';
-import { counted } from '../../member/status/checks.js';
+import { pluralize } from '../../lib/text.js';
 import { KVService } from '../../rpc/generated/etcdserverpb.js';
 import { findBackup, keyFileOrVariable, openLocation, withLocalFile } from '../backups.js';
 import { defineCommand } from '../command.js';
@@ -65,7 +65,9 @@ async function listDeletions(backup: EtcdBackup, prefix: string): Promise<void> 
   if (deletions.size === 0) note('the history in this snapshot has no such deletion');
   for (const [revision, { first, count }] of deletions) {
     const key = quoteKey(first);
-    await writeLine(`revision ${revision} deleted ${counted(count, 'key')}, starting with ${key}`);
+    await writeLine(
+      `revision ${revision} deleted ${pluralize(count, 'key')}, starting with ${key}`,
+    );
   }
 }
 
@@ -113,12 +115,12 @@ async function copyKeys(
   };
   await Promise.all(Array.from({ length: CONCURRENT_WRITES }, write));
   await writeLine(
-    `${isDryRun ? 'Would recover' : 'Recovered'} ${counted(counts.written, 'key')}. ` +
+    `${isDryRun ? 'Would recover' : 'Recovered'} ${pluralize(counts.written, 'key')}. ` +
       `Skipped ${counts.existing} that existed, and ${counts.leased} with a lease.`,
   );
   if (counts.ofJobs > 0) {
     await writeLine(
-      `Skipped ${counted(counts.ofJobs, 'key')} of jobs, so that no tick runs again.`,
+      `Skipped ${pluralize(counts.ofJobs, 'key')} of jobs, so that no tick runs again.`,
     );
   }
 }

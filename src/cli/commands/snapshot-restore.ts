@@ -12,7 +12,7 @@ import { asError } from '../../lib/errors.js';
 import { formatId, formatPaddedId, shownName } from '../../lib/ids.js';
 import { MIN_FREE_BYTES } from '../../lib/limits.js';
 import { shellWord } from '../../lib/shell.js';
-import { counted } from '../../member/status/checks.js';
+import { pluralize } from '../../lib/text.js';
 import { AuthService } from '../../rpc/generated/etcdserverpb.js';
 import {
   ClusterStatusService,
@@ -134,9 +134,9 @@ async function describeConsequences(
   const silent = members.filter(({ status }) => status === undefined);
   const lines = [
     `Cluster ${formatPaddedId(header.clusterId)} (${names(members)}) has ` +
-      `${counted(keys, 'key')}, at revision ${revision}.`,
-    `${backup.location} has ${counted(backup.keys, 'key')} and ` +
-      `${counted(backup.users, 'user')}, at revision ${backup.revision}.`,
+      `${pluralize(keys, 'key')}, at revision ${revision}.`,
+    `${backup.location} has ${pluralize(backup.keys, 'key')} and ` +
+      `${pluralize(backup.users, 'user')}, at revision ${backup.revision}.`,
     '',
     '- The backup replaces all keys, leases, users and roles. All newer changes are lost.',
     `- The current state is first saved at "${saveTo}".`,

@@ -1,7 +1,7 @@
 /* The health checks of a cluster. They use no clock and no network. */
 import { groupBy } from '../../lib/group-by.js';
 import { shownName } from '../../lib/ids.js';
-import { ago, formatTime } from '../../lib/time-text.js';
+import { ago, formatTime, pluralize } from '../../lib/text.js';
 import { failureTolerance } from '../../lib/voters.js';
 import type {
   DescribedMember,
@@ -255,7 +255,7 @@ function* voters({ members, wantedVoters, hasMajority }: Cluster): Generator<Fin
   }
   for (const [option, group] of groupBy(members, ({ votersOption }) => votersOption)) {
     if (wantedVoters === 0 || option === 0 || option === wantedVoters) continue;
-    const setting = `the cluster is set to ${counted(wantedVoters, 'voter')}`;
+    const setting = `the cluster is set to ${pluralize(wantedVoters, 'voter')}`;
     const message = `${setting}, but --voters is ${option} at ${listNames(group)}`;
     yield finding('VOTERS_OPTION', message, group);
   }
@@ -275,7 +275,7 @@ function* zones({ zones: all, tolerance }: Cluster): Generator<Finding> {
   if (tolerance <= 0 || (!isShared && all.every(({ isHost }) => isHost))) return;
   for (const { name, isHost, voters, learners, survivesLoss } of all) {
     const members =
-      counted(voters, 'voter') + (learners ? `, ${counted(learners, 'learner')}` : '');
+      pluralize(voters, 'voter') + (learners ? `, ${pluralize(learners, 'learner')}` : '');
     const place = `${isHost ? 'host' : 'zone'} ${name}: ${members}`;
     if (survivesLoss) yield finding('ZONE_SPARE', `${place}; the cluster can tolerate losing it`);
     else yield finding('ZONE_NEEDED', `${place}; the cluster cannot tolerate losing it`);
@@ -309,8 +309,4 @@ export function* discovery({ members, reports }: Reports): Generator<Finding> {
 
 export function listNames(members: readonly Named[]): string {
   return members.map(shownName).sort().join(', ');
-}
-
-export function counted(count: number, noun: string): string {
-  return `${count} ${noun}${count === 1 ? '' : 's'}`;
 }

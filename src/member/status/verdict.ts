@@ -5,6 +5,7 @@
  */
 import { isVoter } from '../../kv/members.js';
 import { groupBy } from '../../lib/group-by.js';
+import { pluralize } from '../../lib/text.js';
 import { failureDomain, failureTolerance, majoritySize, votersAmong } from '../../lib/voters.js';
 import type {
   DescribedMember,
@@ -12,7 +13,7 @@ import type {
   Verdict as Message,
   Zone,
 } from '../../rpc/generated/raftkv.status.js';
-import { checkCluster, counted, findDisconnected } from './checks.js';
+import { checkCluster, findDisconnected } from './checks.js';
 import { finding, type Severity, withCode } from './findings.js';
 
 export type Verdict = Message & { readonly summary: Finding };
@@ -81,14 +82,14 @@ export function judge(members: readonly DescribedMember[], wantedVoters = 0): Ve
   const [state, words] = STATES[code];
 
   const learners = members.length - voters.length;
-  const failures = tolerance === 0 ? 'no more failures' : counted(tolerance, 'failure');
+  const failures = tolerance === 0 ? 'no more failures' : pluralize(tolerance, 'failure');
   const [incoming, outgoing] = sets.map((set) => {
     const { length } = set;
     return `${set.filter(isHealthy).length} of ${length} members, quorum ${majoritySize(length)}`;
   });
   const facts = [
     isJoint ? `old voters (${outgoing}), new voters (${incoming})` : incoming,
-    ...(learners === 0 ? [] : [counted(learners, 'learner')]),
+    ...(learners === 0 ? [] : [pluralize(learners, 'learner')]),
     ...(serves ? [`tolerates ${failures}`] : []),
   ];
   const missing = voters.filter((voter) => !answers(voter));
