@@ -7,7 +7,7 @@ import { hasSameUrls } from '../config/urls.js';
 import type { MemberRecord } from '../kv/members.js';
 import { formatId, formatPaddedId, hasStarted, shownName } from '../lib/ids.js';
 import { majoritySize } from '../lib/voters.js';
-import { requireSupported, requireUpToDate } from '../member/command-version.js';
+import { requireUpToDate } from '../member/command-version.js';
 import { MemberError } from '../member/errors.js';
 import type { Replica } from '../rpc/generated/raftkv.join.js';
 import type { ClusterDescription } from '../rpc/generated/raftkv.raft.js';
@@ -204,15 +204,10 @@ function findRestored(answers: readonly MemberAnswer[], { memberId, clusterId }:
 function requireNewCluster(answers: readonly MemberAnswer[], initial: Bootstrap): void {
   const { memberId, clusterId } = initial;
   const isOutnumbered = lacksMajority(initial.members, fromOtherClusters(clusterId, answers));
-  // Use the highest command version that a peer reports, because a member that lags behind or has
-  // no data reports a lower version than its cluster has.
-  const versions = answers.flatMap(({ cluster }) =>
-    cluster.clusterId === clusterId ? cluster.commandVersion : [],
-  );
-  if (versions.length > 0) requireSupported(Math.max(...versions));
   for (const { cluster } of answers) {
     const name = `cluster ${formatPaddedId(cluster.clusterId)}`;
     const isSame = cluster.clusterId === clusterId;
+    if (isSame) requireUpToDate(cluster.commandVersion);
     const own = cluster.members.find(({ id }) => id === memberId) ?? withOwnUrls(cluster, initial);
     if (own && !hasStarted(own) && !(isSame && own.id === memberId)) {
       throw new MemberError(

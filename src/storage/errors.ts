@@ -100,13 +100,6 @@ export class NewerFormatError extends RaftkvError {
   readonly code = 'STORAGE_NEWER_FORMAT';
 }
 
-export function earlierFormat(dataDir: string): NewerFormatError {
-  return new NewerFormatError(
-    `data directory ${dataDir} was written by a build older than 0.2.0; ` +
-      'save a backup with that build, and restore the backup to an empty directory',
-  );
-}
-
 /** A snapshot or backup is damaged. */
 export class SnapshotStreamError extends RaftkvError {
   readonly code = 'STORAGE_SNAPSHOT_STREAM';

@@ -3,7 +3,7 @@ import { VERSION } from '../lib/version.js';
 import type { SnapshotMarker } from '../raft/messages.js';
 import { readJsonFile, writeJsonFile } from './checksums.js';
 import { DATABASES, type Disk, kvDatabase, RAFT_DATABASES } from './disk.js';
-import { DamageError, earlierFormat, IncompleteRestoreError, NewerFormatError } from './errors.js';
+import { DamageError, IncompleteRestoreError, NewerFormatError } from './errors.js';
 import { KvStoreOnDisk } from './kv-store.js';
 import { type KnownMember, RaftStoreOnDisk } from './raft-store.js';
 
@@ -70,17 +70,12 @@ export async function hasIncompleteRestore(disk: MarkerDisk): Promise<boolean> {
 
 async function readAnyMarker(disk: MarkerDisk): Promise<MemberMarker | null> {
   const content = await readJsonFile<MemberMarker & { readonly format: number }>(disk, MEMBER_FILE);
-  if (content === null) {
-    // A directory with member.json has an unsupported format, and must not count as empty.
-    if (await disk.readFile('member.json')) throw earlierFormat(disk.path);
-    return null;
-  }
+  if (content === null) return null;
   const { format, ...marker } = content;
   if (format === FORMAT) return marker;
-  if (format < FORMAT) throw earlierFormat(disk.path);
   throw new NewerFormatError(
     `data directory ${disk.path} has format ${format}, but raftkv ${VERSION} reads format ` +
-      `${FORMAT}. Nothing was changed; start the later version that wrote the directory, ` +
+      `${FORMAT}. Nothing was changed; start the version that wrote the directory, ` +
       'or restore a backup',
   );
 }

@@ -23,13 +23,7 @@ import {
   type RaftDatabase,
   type UnreadableEnd,
 } from './disk.js';
-import {
-  DamageError,
-  earlierFormat,
-  LogElsewhereError,
-  retryIfDamaged,
-  UnreadableError,
-} from './errors.js';
+import { DamageError, LogElsewhereError, retryIfDamaged, UnreadableError } from './errors.js';
 import { findValues } from './leveldb/write-ahead-log.js';
 import { RaftChunks } from './raft-chunks.js';
 
@@ -503,13 +497,12 @@ export class RaftStoreOnDisk implements RaftStore {
   }
 }
 
-/** @throws DamageError, NewerFormatError */
+/** @throws DamageError */
 export async function readCheckpoint(disk: Disk): Promise<Checkpoint> {
   const checkpoint = await readJsonFile<Checkpoint>(disk, CHECKPOINT_FILE);
-  if (checkpoint === null) {
-    throw new DamageError(`${disk.path}/${CHECKPOINT_FILE}`, 'the file is missing');
+  if (checkpoint?.database === undefined) {
+    throw new DamageError(`${disk.path}/${CHECKPOINT_FILE}`, 'the file is missing or incomplete');
   }
-  if (checkpoint.database === undefined) throw earlierFormat(disk.path);
   return checkpoint;
 }
 

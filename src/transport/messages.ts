@@ -94,12 +94,11 @@ export function gatherArgs<N extends RpcName>(name: N, args: Args<N>, number: nu
     AppendEntriesArgs.write(head, message);
     head.delimited(7, tail.length);
   } else if (name === 'forwardProposals') {
-    const { term, originId, proposals, ...laterFields } = args as raft.ForwardProposalsArgs;
+    const { term, originId, proposals } = args as raft.ForwardProposalsArgs;
     ForwardProposalsArgs.write(head, { term, originId });
     for (const proposal of proposals) {
       tail.add(new WireWriter().delimited(3, proposal.length).finish()).add(proposal);
     }
-    tail.add(ForwardProposalsArgs.encode(laterFields));
   } else {
     const request = { case: name, value: args } as PeerMessage['request'];
     return PeerMessage.encode({ number, request });

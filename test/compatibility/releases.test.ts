@@ -1,7 +1,7 @@
 // This build reads each format of the data. If a test here fails, change the code and not the
 // fixtures: see docs/decisions/0026.
 import assert from 'node:assert/strict';
-import { cpSync, readdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
+import { cpSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, test, type TestContext } from 'node:test';
 import { gunzipSync } from 'node:zlib';
@@ -220,14 +220,6 @@ test('a data directory of a later format is refused, and stays as it is', async 
   await writeJsonFile(disk, MEMBER_FILE, { format: 1000, unknown: true });
   await assertRefused(
     disk.path,
-    /has format 1000, but raftkv \S+ reads format \d+\. Nothing was changed; start the later version/,
+    /has format 1000, but raftkv \S+ reads format \d+\. Nothing was changed; start the version that wrote/,
   );
-});
-
-test('a data directory of a build before 0.2.0 is refused, and stays as it is', async (t) => {
-  const path = await copyOf(t, filesOf('0.2.0').data);
-  for (const name of ['member', 'log']) {
-    renameSync(join(path, `${name}.meta`), join(path, `${name}.json`));
-  }
-  await assertRefused(path, /by a build older than 0.2.0; save a backup with that build/);
 });

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { buildOffer, NOTHING } from '../../../src/backup/restore/listing.js';
+import { COMMAND_VERSION } from '../../../src/kv/commands.js';
 import { FIRST_COMMAND_VERSION } from '../../../src/kv/commands.js';
 import type { JoiningState, Policy } from '../../../src/lifecycle/decision.js';
 import { decideSelfManaged } from '../../../src/lifecycle/joining-rules.js';
@@ -47,14 +48,9 @@ function reasonOf(...args: Parameters<typeof decideBeside>): string {
   return decision.kind === 'wait' ? decision.reason : assert.fail(decision.kind);
 }
 
-test('a member does not bootstrap a cluster that runs command version 1', () => {
-  const outdated = [...'bc'].map((url) => member(url, { commandVersion: 1 }));
-  assert.throws(() => decideBeside(STATIC, outdated), { code: 'MEMBER_CLUSTER_OUTDATED' });
-});
-
-test('one member with command version 1 and no data does not make the cluster outdated', () => {
-  const answers = [member('b', { commandVersion: 1 }), member('c')];
-  assert.equal(decideBeside(STATIC, answers).kind, 'bootstrap');
+test('a member does not bootstrap a cluster whose commands it does not understand', () => {
+  const answers = [member('b'), member('c', { commandVersion: COMMAND_VERSION + 1 })];
+  assert.throws(() => decideBeside(STATIC, answers), { code: 'MEMBER_OUTDATED' });
 });
 
 test('a static member waits for unresponsive members only if one of them has had a backup', () => {

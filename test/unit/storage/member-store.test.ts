@@ -46,12 +46,12 @@ const refusals: readonly (readonly [string, (disk: Disk) => Promise<void>, RegEx
   [
     'of an earlier format',
     (disk) => writeJsonFile(disk, 'member.meta', { format: 3 }),
-    /written by a build older than 0.2.0/,
+    /has format 3/,
   ],
   [
     'whose log.meta names no database',
     (disk) => writeJsonFile(disk, 'log.meta', { serial: 1, writes: 0 }),
-    /written by a build older than 0.2.0/,
+    /log.meta: the file is missing or incomplete/,
   ],
   [
     'of another member',
