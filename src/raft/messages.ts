@@ -151,6 +151,19 @@ export type {
 } from '../rpc/generated/raftkv.raft.js';
 export type { EntryId };
 
+/** A peer's request for the status of a member. The fields that are not given are off. */
+export function statusRequest(fields?: Partial<wire.StatusRequest>): wire.PeerRequest['request'] {
+  const value = {
+    healthMaxAgeMs: 0,
+    isRepairing: false,
+    isStopping: false,
+    asksAboutWork: false,
+    callsVoters: false,
+    ...fields,
+  };
+  return { case: 'status', value };
+}
+
 /** A pre-candidate asks for pre-votes before it increments its term (thesis 9.6). */
 export type Role = 'follower' | 'preCandidate' | 'candidate' | 'leader';
 

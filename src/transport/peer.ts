@@ -8,7 +8,7 @@ import { MAX_MESSAGE_BYTES } from '../lib/limits.js';
 import { LimitedLog, type Logger, RoutineWarning } from '../lib/logger.js';
 import { VERSION } from '../lib/version.js';
 import { within } from '../net/within.js';
-import type { MemberId } from '../raft/messages.js';
+import { type MemberId, statusRequest } from '../raft/messages.js';
 import { type Introduction, type PeerMessage, RaftService } from '../rpc/generated/raftkv.raft.js';
 import type { CallStatus } from '../rpc/handlers.js';
 import { Status } from '../rpc/status.js';
@@ -174,16 +174,7 @@ export class Peer {
     if (stream?.incarnationId !== incarnationId) return false;
     const reply = stream.call('callPeer', {
       originId: this.options.memberId,
-      request: {
-        case: 'status',
-        value: {
-          healthMaxAgeMs: 0,
-          isRepairing: false,
-          isStopping: false,
-          asksAboutWork: false,
-          callsVoters: false,
-        },
-      },
+      request: statusRequest(),
     });
     return (await within(2 * KEEPALIVE_MS, reply)) !== null;
   }

@@ -1,5 +1,5 @@
 import { within } from '../net/within.js';
-import type { MemberId } from '../raft/messages.js';
+import { type MemberId, statusRequest } from '../raft/messages.js';
 import type { PeerAddress, PeerClient, Transport } from '../raft/ports.js';
 import type { Args, RequestHandler, RpcName } from './messages.js';
 import { Peer, type PeerOptions } from './peer.js';
@@ -82,14 +82,7 @@ export class GrpcTransport implements Transport, PeerClient {
 
   /** Tells the peers that this member is shutting down gracefully. */
   async announceStop(timeoutMs: number): Promise<void> {
-    const value = {
-      healthMaxAgeMs: 0,
-      isRepairing: false,
-      isStopping: true,
-      asksAboutWork: false,
-      callsVoters: false,
-    };
-    const args = { originId: this.options.memberId, request: { case: 'status', value } } as const;
+    const args = { originId: this.options.memberId, request: statusRequest({ isStopping: true }) };
     await Promise.all([...this.#peers.keys()].map((id) => this.callPeer(id, args, timeoutMs)));
   }
 

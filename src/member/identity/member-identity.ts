@@ -2,7 +2,7 @@ import { AlarmType } from '../../kv/alarms.js';
 import { decodePublication } from '../../kv/commands.js';
 import { isSuperseded } from '../../kv/members.js';
 import { formatId } from '../../lib/ids.js';
-import { allMemberIds } from '../../raft/messages.js';
+import { allMemberIds, statusRequest } from '../../raft/messages.js';
 import { HEARTBEATS_BEFORE_ELECTION, type RaftNode } from '../../raft/node.js';
 import type { PeerClient } from '../../raft/ports.js';
 import type { Introduction } from '../../rpc/generated/raftkv.raft.js';
@@ -123,16 +123,7 @@ export class MemberIdentity implements ClusterIdentity {
   ): Promise<void> {
     const { memberId, members, heartbeatIntervalMs } = this.context;
     const timeoutMs = HEARTBEATS_BEFORE_ELECTION * heartbeatIntervalMs;
-    const request = {
-      case: 'status',
-      value: {
-        healthMaxAgeMs: 0,
-        isRepairing: false,
-        isStopping: false,
-        asksAboutWork: false,
-        callsVoters: false,
-      },
-    } as const;
+    const request = statusRequest();
     const peers = this.knownMembers.list().filter(({ id }) => id !== memberId);
     const isInitialMember = this.timeline.isOpen && members().length > 0;
     return this.node.abstainDuring(async () => {

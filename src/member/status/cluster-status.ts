@@ -1,7 +1,7 @@
 import { AlarmType } from '../../kv/alarms.js';
 import type { MemberRecord } from '../../kv/members.js';
 import { VERSION } from '../../lib/version.js';
-import { allMemberIds } from '../../raft/messages.js';
+import { allMemberIds, statusRequest } from '../../raft/messages.js';
 import type { WorkResponse } from '../../rpc/generated/raftkv.raft.js';
 import type {
   BackupStatus,
@@ -194,14 +194,11 @@ export class StatusReporter {
   ): Promise<MemberStatus | undefined> {
     const { memberId, consensus, electionTimeoutMs, peerClient } = this.context;
     if (id === memberId) return this.answer(healthMaxAgeMs);
-    const value = {
+    const request = statusRequest({
       healthMaxAgeMs,
       isRepairing: this.ownRepairs > 0,
-      isStopping: false,
-      asksAboutWork: false,
       callsVoters,
-    };
-    const request = { case: 'status', value } as const;
+    });
     const isChecking = healthMaxAgeMs > 0 && id === consensus.leaderId;
     const timeoutMs = (isChecking || callsVoters ? 2 : 1) * electionTimeoutMs;
     const reply = await peerClient?.callPeer(id, { originId: memberId, request }, timeoutMs);
@@ -226,14 +223,7 @@ export class StatusReporter {
   async askAboutWork(id: bigint): Promise<WorkResponse | undefined> {
     const { memberId: originId, electionTimeoutMs, peerClient, kv } = this.context;
     if (this.disconnectedIds.includes(id)) return undefined;
-    const value = {
-      healthMaxAgeMs: 0,
-      isRepairing: false,
-      isStopping: false,
-      asksAboutWork: true,
-      callsVoters: false,
-    };
-    const request = { case: 'status', value } as const;
+    const request = statusRequest({ asksAboutWork: true });
     const reply = await peerClient?.callPeer(id, { originId, request }, electionTimeoutMs);
     if (reply?.response?.case === 'work') return reply.response.value;
     if (!reply) return undefined;
