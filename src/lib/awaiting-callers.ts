@@ -4,7 +4,8 @@
  * also report a caller that does not wait for the result.
  *
  * A trace ends at a callback, and at a promise that has several listeners. So a caller can be
- * missed, and nothing but the reporting of mistakes may depend on this file.
+ * missed. A `close()` or a nested lock then keeps waiting for the work that awaits it, instead of
+ * returning or failing early. Mutual exclusion must never depend on this file.
  */
 
 const MARK = 'raftkvWork';
