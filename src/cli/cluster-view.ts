@@ -18,6 +18,7 @@ import {
 import type { Globals } from './command.js';
 import { askEach, hasCode, onlyAt, send, WaitingError, withClient } from './connect.js';
 import { ExitCode, Failure } from './failure.js';
+import { note } from './output.js';
 
 export interface MemberView extends DescribedMember {
   /**
@@ -41,7 +42,11 @@ export async function viewAllEndpoints(globals: Globals) {
   try {
     const view = await viewCluster(globals);
     setTimeout(() => over.abort(), OTHER_ENDPOINTS_MS).unref();
-    const identities = (await asked).answers.map(({ answer }) => answer);
+    const { answers, failures } = await asked;
+    for (const { endpoint, error } of failures) {
+      if (hasCode(error, 'CLIENT_REJECTED')) note(`cannot check ${endpoint}: ${error.message}`);
+    }
+    const identities = answers.map(({ answer }) => answer);
     const isSplit = identities.some((a) => identities.some((b) => areInDifferentClusters(a, b)));
     return isSplit ? { ...view, verdict: withSplitBrain(view.verdict, identities) } : view;
   } finally {

@@ -15,6 +15,7 @@ import {
   TEST_TIMEOUT_MS,
 } from './harness.js';
 import { freePort } from './ports.js';
+import { enableAuth } from './restarts.js';
 
 const options = { timeout: TEST_TIMEOUT_MS };
 const WARNING = /--initial-cluster names members that do not belong to the cluster/;
@@ -116,4 +117,13 @@ test('a member does not warn of an --initial-cluster that is merely old', option
   member.start();
   await member.logs(/ignoring bootstrap options/);
   assert.doesNotMatch(member.log, WARNING);
+});
+
+test('status says that it cannot check an endpoint that needs a login', options, async () => {
+  const [open, , closed] = cluster.members as [MemberProcess, MemberProcess, MemberProcess];
+  await enableAuth(closed);
+  await until('status names the endpoint', async () => {
+    const { stderr } = await raftkv([`--endpoints=${open.endpoint},${closed.endpoint}`, 'status']);
+    return stderr.includes(`cannot check ${closed.endpoint}: etcdserver: user name is empty`);
+  });
 });
