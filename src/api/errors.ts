@@ -118,6 +118,9 @@ const STATUSES: Readonly<
 };
 
 export const NO_LEADER = STATUSES.MEMBER_NO_LEADER;
+export const NO_LEADER_YET = unavailable(
+  `${EtcdError.noLeader}; this member has had none since it started`,
+);
 export const BAD_MEMBER_URLS = invalidArgument('etcdserver: given member URLs are invalid');
 export const CONTEXT_CANCELED = { code: Status.CANCELLED, message: 'context canceled' };
 export const NOT_FOR_LEARNERS = failedPrecondition(EtcdError.notForLearners);

@@ -66,7 +66,7 @@ export interface MemberApi {
   readonly admission: Pick<Admission, 'refusesUnread'>;
   readonly status: StatusReporter['status'];
   /** Its `configuration` determines the voters, and may differ from the applied member list. */
-  readonly consensus: Pick<RaftStatus, 'configuration' | 'isInOutage' | 'msUntilOutage'>;
+  readonly consensus: Pick<RaftStatus, 'configuration' | 'counts' | 'isInOutage' | 'msUntilOutage'>;
   /**
    * Whether this member is the leader and its state is recent. The state is recent if the member
    * has applied every entry that was committed an election timeout ago or earlier, and also every

@@ -25,9 +25,15 @@ const LOGGED_IN = 'authentication is not enabled';
 type Metadata = Record<string, string>;
 
 /** A cluster, and functions that make calls at one of its members. */
-async function calling(role: 'leader' | 'follower') {
+async function calling(role: 'leader' | 'follower' | 'restarted') {
   const { sim, voters } = await Deployment.start(undefined);
   const host = voters[role === 'leader' ? 0 : 1] as Host;
+  if (role === 'restarted') {
+    sim.cluster.crash(host, 'kill');
+    sim.isolate(host);
+    sim.cluster.boot(host);
+    await sim.until('the restart', () => host.serving !== null);
+  }
   const member = sim.member(host);
   const { clock } = Member.inspect(member).context;
   const { table } = clientServices(member, silentLogger, { clock });
@@ -110,6 +116,20 @@ for (const role of ['leader', 'follower'] as const) {
     assert.deepEqual(accepted(), [LOGGED_IN, 'waiting', 'waiting']);
   });
 }
+
+// etcd's Go client ends a watch after the exact text "no leader", and otherwise tries again. etcd
+// does not listen before its first leader, which does not end a watch either.
+test('a member that has had no leader since its start refuses with another text', async () => {
+  const { startStreams, pass } = await calling('restarted');
+  const early = startStreams(REQUIRES_LEADER);
+  await pass(10 * electionTimeoutMs);
+  const late = startStreams(REQUIRES_LEADER);
+  await pass(0);
+  assert.deepEqual(
+    new Set([...early(), ...late()]),
+    new Set(['no leader; this member has had none since it started']),
+  );
+});
 
 test('logins and streams that require a leader outlast many elections', async () => {
   const { sim, startStreams, pass, loseLeader } = await calling('follower');

@@ -16,7 +16,6 @@ import {
   type UnaryReply,
 } from '../../rpc/handlers.js';
 import type { Method } from '../../rpc/service.js';
-import { EtcdError } from '../../rpc/status.js';
 import { MalformedMessageError } from '../../rpc/wire.js';
 import {
   CONTEXT_CANCELED,
@@ -117,10 +116,6 @@ export class Interceptors {
       const idleMsBefore = this.#slowRequests.idleMsAt(begunAt);
       const endTrace = tracing?.begin(method, call);
       const end: UnaryReply = (failure, response) => {
-        const hasTimedOut = failure?.message === EtcdError.timeout;
-        if (hasTimedOut && waitsForLeader(method, call) && lacksLeader(member, call)) {
-          failure = NO_LEADER;
-        }
         reply(failure, response);
         endTrace?.(failure);
         audit?.record(method, call, failure, () => summarizeRequest(method, request), request);
@@ -186,7 +181,7 @@ export class Interceptors {
         return IGNORES_ALL;
       }
       if (requiresLeader(call) && member.consensus.isInOutage) {
-        end(NO_LEADER);
+        end(leaderMonitor.refusal);
         return IGNORES_ALL;
       }
       call.onDenied = (status, { key, rangeEnd }) =>
@@ -207,7 +202,9 @@ export class Interceptors {
         messages.stop();
         listener.onCancel();
       };
-      if (requiresLeader(call)) stopMonitoring = leaderMonitor.add(() => abort(NO_LEADER));
+      if (requiresLeader(call)) {
+        stopMonitoring = leaderMonitor.add(() => abort(leaderMonitor.refusal));
+      }
       const deliver = (message: Buffer): void => {
         if (this.#mustLogInAgain(call)) abort(TOKEN_FORGOTTEN);
         else listener.onMessage(message);

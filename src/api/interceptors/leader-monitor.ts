@@ -1,7 +1,7 @@
 import type { Clock } from '../../lib/clock.js';
 import type { MemberApi } from '../../member/api.js';
-import type { CallContext } from '../../rpc/handlers.js';
-import { NO_LEADER, StatusError } from '../errors.js';
+import type { CallContext, CallStatus } from '../../rpc/handlers.js';
+import { NO_LEADER, NO_LEADER_YET, StatusError } from '../errors.js';
 
 /** A metadata key that etcd's clients send. See `requiresLeader`. */
 export const HAS_LEADER = 'hasleader';
@@ -28,6 +28,15 @@ export class LeaderMonitor {
   ) {}
 
   /**
+   * The status for the calls that an outage ends. etcd's Go client ends a watch only after the
+   * exact text of NO_LEADER. It must keep trying while a cluster restarts, as it does with etcd,
+   * whose members do not listen before they have had a leader.
+   */
+  get refusal(): CallStatus {
+    return this.consensus.counts.leaderChanges === 0 ? NO_LEADER_YET : NO_LEADER;
+  }
+
+  /**
    * Starts monitoring a call, and returns a function that stops monitoring it. If an outage begins
    * before that, `end` is called once.
    */
@@ -51,7 +60,7 @@ export class LeaderMonitor {
    */
   unlessOutage<T>(work: () => Promise<T>): Promise<T> {
     return new Promise((resolve, reject) => {
-      const refuse = () => reject(new StatusError(NO_LEADER));
+      const refuse = () => reject(new StatusError(this.refusal));
       if (this.consensus.isInOutage) refuse();
       else work().then(resolve, reject).finally(this.add(refuse));
     });

@@ -17,6 +17,7 @@ import {
   promised,
   type RequestContext,
 } from '../../../src/member/api.js';
+import { RaftCounts } from '../../../src/raft/counts.js';
 import { LeaseLeasesResponse, RangeRequest } from '../../../src/rpc/generated/etcdserverpb.js';
 import { type ClusterHealth, DescribedMember } from '../../../src/rpc/generated/raftkv.status.js';
 import { ManualClock } from '../../support/manual-clock.js';
@@ -33,6 +34,7 @@ const notFaked = (): never => assert.fail('the fake member has no data');
 export class FakeMember implements MemberApi {
   readonly consensus = {
     configuration: { voters: [], learners: [] },
+    counts: Object.assign(new RaftCounts(), { leaderChanges: 1 }),
     msUntilOutage: 60,
     get isInOutage() {
       return this.msUntilOutage <= 0;

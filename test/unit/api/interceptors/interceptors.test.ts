@@ -5,10 +5,9 @@ import { MemberError } from '../../../../src/member/errors.js';
 import { PutRequest, RangeRequest } from '../../../../src/rpc/generated/etcdserverpb.js';
 import type { CallContext, StreamHandler, UnaryHandler } from '../../../../src/rpc/handlers.js';
 import { MEMBER_BUDGET } from '../../../../src/rpc/handlers.js';
-import { EtcdError, Status } from '../../../../src/rpc/status.js';
+import { Status } from '../../../../src/rpc/status.js';
 import { until } from '../../../support/until.js';
 import { TestCall, userOf, withToken, wordOf } from '../auth/support.js';
-import { MEMBER_ID } from '../fake-member.js';
 import { intercepting } from './support.js';
 
 const PUT = '/etcdserverpb.KV/Put';
@@ -239,21 +238,13 @@ test('calls that require a leader fail without one, and streams only in an outag
 
 test("the login that precedes each stream of etcd's Go client waits for a leader", async () => {
   const { call, member } = calling();
-  const logIn = async (metadata: Record<string, string>, handler?: UnaryHandler) => {
+  const logIn = async (metadata: Record<string, string>) => {
     member.leaderId = null;
     const context = new TestCall({ metadata: { hasleader: 'true', ...metadata } });
-    return wordOf(await call('/etcdserverpb.Auth/Authenticate', context, undefined, handler));
+    return wordOf(await call('/etcdserverpb.Auth/Authenticate', context));
   };
   const go = { 'client-api-version': '3.7' };
-  const failsWith =
-    (message: string, leaderId: bigint | null): UnaryHandler =>
-    (_request, _context, reply) => {
-      member.leaderId = leaderId;
-      reply({ code: Status.UNAVAILABLE, message });
-    };
   assert.equal(await logIn(go), 'ok');
-  assert.equal(await logIn(go, failsWith('wrong password', MEMBER_ID)), 'wrong password');
-  assert.equal(await logIn(go, failsWith(EtcdError.timeout, null)), 'no leader');
   assert.equal(await logIn({}), 'no leader', 'our client tries another member instead');
   const read = new TestCall({ metadata: { hasleader: 'true', ...go } });
   assert.equal(wordOf(await call(RANGE, read)), 'no leader');
