@@ -144,7 +144,8 @@ export function wire(
     isMovingVotes,
     confirmMajority,
   );
-  const membership = new Membership(context, node, pending, barrier, queue, leave);
+  const isStopping = (): boolean => selfManagement.isStopping;
+  const membership = new Membership(context, node, pending, barrier, queue, isStopping, leave);
   const identity = new MemberIdentity(context, raftStore, node, knownMembers, leave, onDivergence);
   const autopilot = local.selfManagement && new Autopilot(context, node, queue);
   const changes = new ChangeReporter(context, environment.onMembershipChange);

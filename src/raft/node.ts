@@ -28,7 +28,7 @@ import { answerForwardRequest, forwardRequest } from './rpc/forward-request.js';
 import { abandonPartialSnapshot, answerInstallSnapshot } from './rpc/install-snapshot.js';
 import { answerReadIndex } from './rpc/read-index.js';
 import { answerRequestVote } from './rpc/request-vote.js';
-import { answerTimeoutNow, bestSuccessor, transferLeadership } from './rpc/timeout-now.js';
+import { answerTimeoutNow, transferLeadership } from './rpc/timeout-now.js';
 import { RaftStatus } from './status.js';
 import type { ProposalOutcome, WaitingRead } from './waiting-requests.js';
 
@@ -187,11 +187,11 @@ export class RaftNode {
   /**
    * Transfers leadership to `target`, and resolves when this member is no longer the leader.
    * Rejects with TransferError if this member is not the leader, or if the target cannot lead or
-   * does not take over in time. The default target is the most up-to-date voter.
+   * does not take over in time.
    */
-  transferLeadership(target?: MemberId): Promise<void> {
+  transferLeadership(target: MemberId): Promise<void> {
     return new Promise((resolve, reject) => {
-      transferLeadership(this.#raft, target ?? bestSuccessor(this.#raft), (error) => {
+      transferLeadership(this.#raft, target, (error) => {
         if (error) reject(error);
         else resolve();
       });

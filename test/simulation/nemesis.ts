@@ -1,4 +1,3 @@
-import { Member } from '../../src/member/member.js';
 import { sendSnapshotTo } from '../../src/raft/rpc/install-snapshot.js';
 import { perfectNetwork } from '../../src/testing/simulation/links.js';
 import type { Host } from './cluster.js';
@@ -89,12 +88,10 @@ export const FAULTS = {
   'leadership transfer'({ sim, leader, target, random }) {
     const toBest = random.chance(0.3);
     // The transfer may fail. Only the invariants count.
-    void sim.ask(leader, 0, (member) =>
-      (toBest
-        ? Member.inspect(member).node.transferLeadership()
-        : member.membership.transferLeadership(target.id)
-      ).catch(() => undefined),
-    );
+    void sim.ask(leader, 0, ({ membership, consensus }) => {
+      const best = toBest ? consensus.bestSuccessor(() => true) : null;
+      return membership.transferLeadership(best ?? target.id).catch(() => undefined);
+    });
   },
   'needless snapshot'({ sim, leader, target }) {
     void sim.ask(leader, 0, async (member) => {

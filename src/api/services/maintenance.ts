@@ -86,8 +86,6 @@ export function maintenanceService(
 }
 
 async function moveLeader(member: MemberApi, target: bigint): Promise<void> {
-  const { leaderId, memberId } = member.status();
-  if (target === memberId && leaderId === memberId) return;
   try {
     await member.membership.transferLeadership(target);
   } catch (thrown) {

@@ -47,6 +47,8 @@ export class Membership {
     private readonly pending: PendingProposals,
     private readonly barrier: ReadBarrier,
     private readonly queue: ReconfigurationQueue,
+    /** Whether a graceful stop has begun. */
+    private readonly isStopping: () => boolean,
     /** Stops the member permanently. */
     private readonly leave: (reason: MemberError) => void,
   ) {}
@@ -157,7 +159,7 @@ export class Membership {
    *
    * Rejects with MEMBER_NOT_LEADER if this member does not lead, with MEMBER_BAD_TRANSFEREE if
    * `target` is not a voter, with MEMBER_TIMEOUT if `target` does not become the next leader in
-   * time, and with MEMBER_STOPPED.
+   * time. A graceful stop does not wait for the election, and rejects with MEMBER_STOPPED.
    */
   async transferLeadership(target: bigint): Promise<void> {
     const { clock, consensus } = this.context;
@@ -173,7 +175,8 @@ export class Membership {
       throw new MemberError('MEMBER_TIMEOUT', asError(error).message, { cause: error });
     }
     // This member steps down as soon as the target asks for votes, which is before it has won.
-    while (consensus.leaderId === null && !consensus.isInOutage && !consensus.isStopped) {
+    while (consensus.leaderId === null && !consensus.isInOutage) {
+      if (consensus.isStopped || this.isStopping()) throw stoppedError();
       await clock.sleep(ELECTION_POLL_MS);
     }
     if (consensus.leaderId === target) return;

@@ -13,13 +13,11 @@ import { startElection } from './request-vote.js';
  */
 export function transferLeadership(
   raft: Raft,
-  target: MemberId | null,
+  target: MemberId,
   settle: (error: Error | null) => void,
 ): void {
   if (raft.role !== 'leader' || raft.stopped) {
     settle(new TransferError('this member is not the leader'));
-  } else if (target === null) {
-    settle(new TransferError('no other voter can become leader'));
   } else if (target === raft.id) {
     settle(null);
   } else if (!raft.configuration.voters.includes(target)) {

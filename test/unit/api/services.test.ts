@@ -105,7 +105,6 @@ test('Defragment and Hash call the member', async () => {
 test('MoveLeader transfers leadership and returns no header', async () => {
   assert.equal((await callRaw(client, MOVE_LEADER, Buffer.from([0x08, 0x05]))).length, 0);
   assert.deepEqual(await call(client, MOVE_LEADER, { targetID: String(2n ** 64n - 1n) }), {});
-  await call(client, MOVE_LEADER, { targetID: String(MEMBER_ID) }); // it is already the leader
   assert.deepEqual(member.transfers, [5n, 2n ** 64n - 1n]);
 });
 

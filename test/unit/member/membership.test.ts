@@ -161,6 +161,14 @@ test('a leadership transfer succeeds only when its target leads', async () => {
   }
 });
 
+test('a leadership transfer to the leader itself succeeds, and changes nothing', async () => {
+  const { sim, leader } = await Deployment.start(undefined);
+  const { membership, consensus } = sim.member(leader);
+  const { term } = consensus;
+  await membership.transferLeadership(leader.id);
+  assert.deepEqual([consensus.isLeader, consensus.term], [true, term]);
+});
+
 test('a leadership transfer fails if another member wins the election', async () => {
   const { sim, target, transfer, hasSteppedDown } = await beginTransfer(1);
   const failed = assert.rejects(transfer, { code: 'MEMBER_TIMEOUT' });
@@ -181,4 +189,13 @@ test('a leadership transfer fails if the leader stops before it has finished', a
   const { sim, leader, transfer } = await beginTransfer(1);
   Member.inspect(sim.member(leader)).node.halt();
   await sim.finish('the transfer', assert.rejects(transfer, { code: 'MEMBER_STOPPED' }), 100);
+});
+
+test('a graceful stop does not wait for the election after a leadership transfer', async () => {
+  const { sim, leader, target, transfer, hasSteppedDown } = await beginTransfer(1);
+  const failed = assert.rejects(transfer, { code: 'MEMBER_STOPPED' });
+  await sim.until('the leader steps down', hasSteppedDown);
+  sim.cluster.crash(target, 'power');
+  void sim.member(leader).selfManagement.handOver();
+  await sim.finish('the transfer', failed, 100);
 });

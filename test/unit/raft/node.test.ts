@@ -15,13 +15,17 @@ async function clusterLedBy(name: string, names: string[]): Promise<RaftCluster>
   return cluster;
 }
 
+function transferToBest(node: RaftNode): Promise<void> {
+  return node.transferLeadership(node.status.bestSuccessor(() => true) ?? assert.fail());
+}
+
 test('transfers leadership to the peer that has most of the log', async () => {
   const cluster = await clusterLedBy('n1', ['n1', 'n2', 'n3']);
   cluster.isolate(cluster.member('n2'));
   cluster.member('n1').up.propose(Buffer.from('x'), Infinity, () => {});
   await cluster.run(100);
   cluster.network.heal();
-  const done = cluster.member('n1').up.transferLeadership();
+  const done = transferToBest(cluster.member('n1').up);
   await cluster.settle();
   await done;
   assert.equal(cluster.raft('n3').role, 'leader');
@@ -31,26 +35,25 @@ test('among peers with equal logs, transfers leadership to the one that replied 
   const cluster = await clusterLedBy('n1', ['n1', 'n2', 'n3']);
   cluster.isolate(cluster.member('n2'));
   await cluster.run(200);
-  const done = cluster.member('n1').up.transferLeadership();
+  const done = transferToBest(cluster.member('n1').up);
   await cluster.settle();
   await done;
   assert.equal(cluster.raft('n3').role, 'leader');
 });
 
-test('rejects a leadership transfer on a follower, a single member and a stopped member', async () => {
+test('a follower, a stopped member and a single member cannot transfer leadership', async () => {
   const cluster = await clusterLedBy('n1', ['n1', 'n2', 'n3']);
   await assert.rejects(
-    cluster.member('n2').up.transferLeadership(),
+    cluster.member('n2').up.transferLeadership(3n),
     new TransferError('this member is not the leader'),
   );
-  await assert.rejects(cluster.member('n2').up.transferLeadership(3n), TransferError);
   cluster.raft('n1').stop();
   await assert.rejects(cluster.member('n1').up.transferLeadership(2n), TransferError);
 
   const single = await clusterLedBy('n1', ['n1']);
-  await assert.rejects(
-    single.member('n1').up.transferLeadership(),
-    new TransferError('no other voter can become leader'),
+  assert.equal(
+    single.member('n1').up.status.bestSuccessor(() => true),
+    null,
   );
 });
 

@@ -186,9 +186,9 @@ export const COMMANDS: Record<string, Command> = {
     });
   }),
   transfer: one((member, scene) => {
-    const [target] = scene.words;
-    const { client } = addClient(scene, member, `${member.name} to ${target ?? 'anybody'}`);
-    member.up.transferLeadership(target ? scene.cluster.member(target).id : undefined).then(
+    const [target = ''] = scene.words;
+    const { client } = addClient(scene, member, `${member.name} to ${target}`);
+    member.up.transferLeadership(scene.cluster.member(target).id).then(
       () => (client.reply = 'done'),
       ({ message }: Error) => (client.reply = `failed, ${message}`),
     );
