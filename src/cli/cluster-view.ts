@@ -126,25 +126,27 @@ export async function viewCluster(globals: Globals) {
     if (ours.some(({ answer }) => answer.header.memberId === member.id)) {
       return { ...member, endpoint, isRunning: true, error };
     }
-    const failure = failures.find((one) => one.endpoint === endpoint)?.error.message;
+    const failure = failures.find((outcome) => outcome.endpoint === endpoint)?.error.message;
     // The endpoint may be served by a member of another cluster, for example if the member was
     // restarted with an empty data directory.
-    const isForeign = answers.some((one) => one.endpoint === endpoint && !ours.includes(one));
+    const isForeign = answers.some(
+      (outcome) => outcome.endpoint === endpoint && !ours.includes(outcome),
+    );
     const reason = isForeign
       ? 'a member of another cluster answers at this endpoint'
       : (failure ?? error);
     return { ...member, endpoint, isRunning: false, error: reason };
   });
   // The peers of a member know only that it does not answer. Replace their message with the reason.
-  const findings = described.verdict.findings.map((one) => {
-    const member = members.find(({ id }) => id === one.memberIds[0]);
-    if (one.subject !== 'member' || !member?.error) return one;
+  const findings = described.verdict.findings.map((reported) => {
+    const member = members.find(({ id }) => id === reported.memberIds[0]);
+    if (reported.subject !== 'member' || !member?.error) return reported;
     // A restart would not help a member that is waiting.
     const isWaiting = failures.some(
       ({ endpoint, error }) => endpoint === member.endpoint && error instanceof WaitingError,
     );
     const message = `${shownName(member)}: ${member.error}`;
-    return { ...one, message, remedy: isWaiting ? '' : one.remedy };
+    return { ...reported, message, remedy: isWaiting ? '' : reported.remedy };
   });
   const verdict = { ...described.verdict, findings };
   return { ...described, verdict, members: members.sort((a, b) => (a.name < b.name ? -1 : 1)) };
@@ -181,7 +183,7 @@ async function askEachMember(client: Client, globals: Globals): Promise<MembersR
   const members = listed.members.map(({ ID: id, name, peerURLs, clientURLs, isLearner }) => {
     // Answers are matched to members by ID, regardless of which endpoint they came from.
     const answer = answers
-      .map((one) => one.answer)
+      .map((outcome) => outcome.answer)
       .find(({ header }) => header.clusterId === listed.header.clusterId && header.memberId === id);
     const status = answer && {
       version: answer.raftkvVersion || `etcd ${answer.version}`,

@@ -259,7 +259,10 @@ function checkPeers(config: ServerConfig, members: ClusterCheck['members'], time
       config.join.map((text) => check('a replica', parseAddress('--join', text, isSecure), advice)),
     );
   }
-  const current = members?.map((one) => ({ name: shownName(one), peerURLs: one.peerUrls }));
+  const current = members?.map((member) => ({
+    name: shownName(member),
+    peerURLs: member.peerUrls,
+  }));
   // A member with data does not use --initial-cluster, so an error in that option does not matter.
   const peers = current ?? (bootstrap instanceof ConfigError ? [] : bootstrap.members);
   const advice = current ? '' : 'if it is still a member of the cluster, ';
@@ -303,8 +306,8 @@ interface ClusterCheck {
 async function checkCluster(globals: Globals, unavailable = error): Promise<ClusterCheck> {
   try {
     const { members, verdict } = await viewAllEndpoints(globals);
-    const findings = [verdict.summary, ...verdict.findings].map((one) => {
-      const { severity, subject, message, remedy } = one;
+    const findings = [verdict.summary, ...verdict.findings].map((reported) => {
+      const { severity, subject, message, remedy } = reported;
       const level = severity === 'ok' || severity === 'warning' ? severity : 'error';
       return finding(level)(subject, message, remedy);
     });
@@ -330,10 +333,10 @@ async function checkClientUrls(views: readonly MemberView[], globals: Globals): 
   const urls = views.map(({ endpoint }) => endpoint);
   const { answers, failures } = await askForStatus(globals, urls);
   const absent = views.filter(({ id, endpoint }) => {
-    const failure = failures.find((one) => one.endpoint === endpoint);
+    const failure = failures.find((outcome) => outcome.endpoint === endpoint);
     // A member that rejects the call for lack of a login is reachable, so it is not reported.
     if (failure) return !isRejection(failure.error);
-    return answers.find((one) => one.endpoint === endpoint)?.answer.header.memberId !== id;
+    return answers.find((outcome) => outcome.endpoint === endpoint)?.answer.header.memberId !== id;
   });
   if (absent.length === 0) return [];
   const places = absent.map(({ endpoint }) => endpoint).join(', ');

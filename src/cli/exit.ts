@@ -16,7 +16,7 @@ const EXIT_TIMEOUT_MS = 5_000;
 export function releaseOutputFilesAtExit(): void {
   // koffi is loaded only on Linux.
   if (process.platform !== 'linux') return;
-  for (const descriptor of [1, 2].filter((one) => fstatSync(one).isFile())) {
+  for (const descriptor of [1, 2].filter((fd) => fstatSync(fd).isFile())) {
     process.once('exit', () => {
       try {
         closeSync(descriptor);

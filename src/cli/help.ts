@@ -38,7 +38,7 @@ async function helpText(argv: readonly string[]): Promise<string> {
     // The help groups the commands by task, but yargs supports only one list of commands per help
     // screen. So we render a separate screen for each task, and join the screens.
     const list = newScreen();
-    for (const one of members) list.command(one.name, summarize(one));
+    for (const subcommand of members) list.command(subcommand.name, summarize(subcommand));
     parts.push((await list.getHelp()).replace(/^.*?(?=:\n)/s, task));
   }
   parts.push(group ? GLOBAL_FLAGS_HINT : await globalFlagsHelp());

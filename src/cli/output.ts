@@ -23,10 +23,10 @@ export function plainMessage(
     const { name, oneof } = field;
     const value = fieldValue(field, message);
     if (!value || (value as Buffer).length === 0) continue;
-    const plainValue = (one: unknown): unknown => {
-      if (field.message !== undefined) return plainMessage(field.message, one as object, hex);
-      if (field.kind === 'bytes') return Buffer.from(one as string, 'latin1');
-      return hex && field.isBig ? formatId(one as bigint) : one;
+    const plainValue = (element: unknown): unknown => {
+      if (field.message !== undefined) return plainMessage(field.message, element as object, hex);
+      if (field.kind === 'bytes') return Buffer.from(element as string, 'latin1');
+      return hex && field.isBig ? formatId(element as bigint) : element;
     };
     const converted = Array.isArray(value) ? value.map(plainValue) : plainValue(value);
     if (oneof === undefined) plain[name] = converted;
@@ -78,7 +78,7 @@ export function fieldLines(
     const values: unknown[] = [value].flat();
     if (inner !== undefined) {
       const innerPrefix = name.startsWith('prev') ? 'Prev' : prefix;
-      return values.flatMap((one) => fieldLines(inner, one as object, hex, innerPrefix));
+      return values.flatMap((element) => fieldLines(inner, element as object, hex, innerPrefix));
     }
     const title = name
       .split('_')
@@ -87,7 +87,7 @@ export function fieldLines(
       .replace(/Id$/, 'ID')
       .replace(/^Db/, 'DB');
     const shown = isRepeated ? title.replace(/s$/, '') : title;
-    return values.map((one) => `"${prefix}${shown}" : ${fieldText(field, one, hex)}\n`);
+    return values.map((element) => `"${prefix}${shown}" : ${fieldText(field, element, hex)}\n`);
   });
 }
 

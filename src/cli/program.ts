@@ -115,7 +115,7 @@ export class Program {
     const isMarked = ({ pid, session }: ProcessEntry) =>
       session === ownSession && readProc(`${pid}/environ`).includes(`${MARKER}=${this.#id}`);
     const known = table.filter(
-      (one) => one.pid === this.#pid || this.#signalled.has(one.identity) || isMarked(one),
+      (entry) => entry.pid === this.#pid || this.#signalled.has(entry.identity) || isMarked(entry),
     );
     const pids = new Set(known.map(({ pid }) => pid));
     const found = new Set(known.filter(({ parent }) => !pids.has(parent)));

@@ -50,7 +50,7 @@ export interface ClusterClientOptions {
 const AUTH = rule('{ username, password } or { token } with string values', (value) => {
   if (!isObject(value)) return false;
   const names = Object.keys(value).sort().join();
-  const areStrings = Object.values(value).every((one) => typeof one === 'string');
+  const areStrings = Object.values(value).every((field) => typeof field === 'string');
   return areStrings && (names === 'password,username' || names === 'token');
 });
 

@@ -104,7 +104,7 @@ export class Endpoints {
       const wasPaused = this.clock.now() - begunAt < STALL_MS / 2;
       if (wasPaused || inFlight.departures > departures) continue;
       this.#setDown(endpoint);
-      if (this.all.some((one) => this.#isHealthy(one))) inFlight.dismissWaiters();
+      if (this.all.some((candidate) => this.#isHealthy(candidate))) inFlight.dismissWaiters();
       else this.#reconnect(endpoint, this.clock.now() - STALL_MS);
     } while (endpoint.inFlight.hasWaiters);
     endpoint.isMonitored = false;
@@ -173,7 +173,7 @@ export class Endpoints {
     const { reconnectedAt, channel } = endpoint;
     const now = this.clock.now();
     if (usedAt < reconnectedAt || now < reconnectedAt + RECONNECT_INTERVAL_MS) return;
-    if (this.all.some((one) => this.#isHealthy(one))) return;
+    if (this.all.some((candidate) => this.#isHealthy(candidate))) return;
     endpoint.reconnectedAt = now;
     channel.reconnect?.(() => {
       // The calls on the old connection may never be answered, and must not block the new one.

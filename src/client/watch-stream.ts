@@ -200,7 +200,7 @@ class OpenStream {
   remove(subscriber: Subscriber): void {
     this.#waiting.delete(subscriber);
     this.#awaitingProgress.delete(subscriber);
-    const creation = this.#creating.find((one) => one.subscriber === subscriber);
+    const creation = this.#creating.find((pending) => pending.subscriber === subscriber);
     if (creation) creation.subscriber = null;
     const watchId = this.#ids.get(subscriber);
     if (watchId === undefined) return;

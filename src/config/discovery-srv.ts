@@ -48,7 +48,8 @@ async function discoverMembers(given: GivenOptions, resolver: Resolver): Promise
   let isListed = false;
   for (const { url, port, isSecure, addresses } of await withAddresses(urls, resolver)) {
     const ownUrl = own.find(
-      (other) => other.port === port && other.addresses.some((one) => addresses.includes(one)),
+      (other) =>
+        other.port === port && other.addresses.some((address) => addresses.includes(address)),
     );
     if (ownUrl === undefined) {
       // DNS does not give the names of the other members, so use numbers as placeholders until

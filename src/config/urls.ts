@@ -81,8 +81,8 @@ export function toUrls(places: readonly HostPort[]): string[] {
 }
 
 /** Whether two lists contain the same URLs, in any order. */
-export function hasSameUrls(one: readonly string[], other: readonly string[]): boolean {
-  return one.toSorted().join() === other.toSorted().join();
+export function hasSameUrls(urls: readonly string[], other: readonly string[]): boolean {
+  return urls.toSorted().join() === other.toSorted().join();
 }
 
 export function withHost(at: HostPort, host: string): HostPort {

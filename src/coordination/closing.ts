@@ -166,7 +166,7 @@ export class Closing {
   async closeOwnPart(options?: CloseOptions): Promise<void> {
     const closing = this.close(options);
     while (!this.ended.aborted && !this.#isForced) {
-      if (this.#holds.size === 0 && this.#group.some((one) => one.#holds.size > 0)) return;
+      if (this.#holds.size === 0 && this.#group.some((part) => part.#holds.size > 0)) return;
       await this.#changed.wait();
     }
     await closing;
@@ -177,12 +177,12 @@ export class Closing {
     const reason = closed(this.name);
     this.#begun.abort(reason);
     if (!this.parent?.begun.aborted) void this.#reportHolds();
-    const mustWait = (count: (one: Closing) => number) =>
-      !this.#isForced && this.#group.some((one) => count(one) > 0);
-    while (mustWait((one) => one.#finiteHolds.size)) await this.#changed.wait();
+    const mustWait = (count: (part: Closing) => number) =>
+      !this.#isForced && this.#group.some((part) => count(part) > 0);
+    while (mustWait((part) => part.#finiteHolds.size)) await this.#changed.wait();
     this.#interrupted.abort(reason);
     if (this.#manualHolds.size > 0) void this.#endGrace();
-    while (mustWait((one) => one.#awaitedHolds)) await this.#changed.wait();
+    while (mustWait((part) => part.#awaitedHolds)) await this.#changed.wait();
     if (this.#manualHolds.size > 0 && !this.#isForced) {
       const fields = describe(this.#manualHolds);
       logger.warn(fields, 'close() releases locks that were still held after closeGraceMs');
@@ -192,7 +192,7 @@ export class Closing {
     // The calls that were just aborted may revoke their leases as they clean up. Yield to the event
     // loop so that these revocations are in `open` before the loop below waits for them.
     await new Promise<void>((resolve) => clock.defer(resolve));
-    while (this.open.size > 0) await Promise.all([...this.open].map((one) => one.close()));
+    while (this.open.size > 0) await Promise.all([...this.open].map((child) => child.close()));
     this.onClosed();
   }
 
@@ -207,7 +207,7 @@ export class Closing {
   }
 
   #notifyGroup(): void {
-    for (const one of this.#group) one.#changed.notifyAll();
+    for (const part of this.#group) part.#changed.notifyAll();
   }
 
   async #reportHolds(): Promise<void> {

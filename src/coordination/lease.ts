@@ -139,7 +139,7 @@ export class Lease implements AsyncDisposable {
   static async reuse(operation: Operation, ttlMs = DEFAULT_TTL_MS, name?: string): Promise<Lease> {
     const { context } = operation;
     const spare = context.spareLeases.findLast(
-      (one) => one.requestedTtlMs === ttlMs && isReusable(context, one),
+      (candidate) => candidate.requestedTtlMs === ttlMs && isReusable(context, candidate),
     );
     if (spare === undefined) return Lease.grant(operation, ttlMs, name);
     removeSpare(context, spare);

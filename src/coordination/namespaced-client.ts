@@ -112,7 +112,7 @@ export class NamespacedClient extends Client {
       return { request: { case: kind, value: changed } as typeof request };
     };
     return {
-      compare: compare.map((one) => this.#range(one)),
+      compare: compare.map((comparison) => this.#range(comparison)),
       success: success.map(addPrefix),
       failure: failure.map(addPrefix),
     };

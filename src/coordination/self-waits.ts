@@ -47,7 +47,9 @@ export async function isAwaitedByOwnWork(contexts: readonly Context[]): Promise<
   const callers = (await awaitingCallers()).flatMap((id) =>
     [...running.values()].flatMap((workById) => workById.get(id) ?? []),
   );
-  const own = contexts.find(({ closing }) => callers.some((one) => closing.covers(one.closing)));
+  const own = contexts.find(({ closing }) =>
+    callers.some((caller) => closing.covers(caller.closing)),
+  );
   if (own === undefined) return false;
   // It is normal that a job ends itself. After closing a coordinator, applications often exit.
   if (own.closing === own.closing.root) {

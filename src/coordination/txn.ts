@@ -144,13 +144,13 @@ export async function txn<T, Input>(
   // could see stale data. Adding a read makes the transaction linearizable.
   const onlyCompared = success.length + failure.length === 0 ? comparisons[0] : undefined;
   const request: Txn = {
-    compare: comparisons.map((one) => toCompare(one, codec)),
-    success: success.map((one) => toOperation(one, codec)),
+    compare: comparisons.map((comparison) => toCompare(comparison, codec)),
+    success: success.map((operation) => toOperation(operation, codec)),
     failure: onlyCompared
       ? [opGet(onlyCompared.key, { countOnly: true })]
-      : failure.map((one) => toOperation(one, codec)),
+      : failure.map((operation) => toOperation(operation, codec)),
   };
-  const isHarmless = [...success, ...failure].every((one) => 'get' in one);
+  const isHarmless = [...success, ...failure].every((operation) => 'get' in operation);
   const { succeeded, header, responses } = await run(context, call, (operation) =>
     context.client.txn(request, { ...operation.request, isHarmless }).catch(rethrowAsLost),
   );
@@ -159,7 +159,7 @@ export async function txn<T, Input>(
       entries: rangeResult(result).map((kv) => toEntry(kv, codec)),
       deleted: result.response?.case === 'responseDeleteRange' ? result.response.value.deleted : 0,
     }));
-  const hasWritten = (succeeded ? success : failure).some((one) => !('get' in one));
+  const hasWritten = (succeeded ? success : failure).some((operation) => !('get' in operation));
   const results = hasWritten ? decodeAfterWrite('the transaction', decode) : decode();
   return { succeeded, revision: header.revision, results };
 }

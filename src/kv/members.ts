@@ -163,7 +163,7 @@ export function findChangeProblem(
   maxLearners: number,
 ): ChangeProblem | null {
   if (change.kind === 'moveVotes') {
-    return change.voters.every((id) => members.some((one) => one.id === id))
+    return change.voters.every((id) => members.some((member) => member.id === id))
       ? null
       : 'MEMBER_NOT_FOUND';
   }

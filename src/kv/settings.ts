@@ -39,7 +39,7 @@ export function settingsAfter(
   // even if all other members are stopping or have published no option.
   const isAlone = options.length === 1 && members.length > 1;
   const areEnough = options.length > settings.voters / 2 && !isAlone;
-  const isAgreed = areEnough && options.every((one) => one === option);
+  const isAgreed = areEnough && options.every((given) => given === option);
   if (isAgreed && option !== settings.agreedVotersOption) {
     return { voters: option, agreedVotersOption: option };
   }

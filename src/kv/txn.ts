@@ -78,8 +78,9 @@ export function isSerializableTxn({ compare, success, failure }: TxnRequest): bo
 /** Whether either branch or a nested transaction contains a put. */
 export function hasPut(request: TxnRequest): boolean {
   return [...request.success, ...request.failure].some(
-    ({ request: one }) =>
-      one?.case === 'requestPut' || (one?.case === 'requestTxn' && hasPut(one.value)),
+    ({ request: operation }) =>
+      operation?.case === 'requestPut' ||
+      (operation?.case === 'requestTxn' && hasPut(operation.value)),
   );
 }
 
@@ -209,9 +210,9 @@ function* readOnlyTxn(
 ): Steps<Gathered> {
   const limit = new ReplyLimit(Math.min(MAX_TXN_REPLY_BYTES, mvcc.maxReplyBytes));
   const begin = (operations: readonly RequestOp[]): Steps<Gathered>[] =>
-    operations.flatMap(({ request: one }) =>
-      one?.case === 'requestRange'
-        ? [readRange(mvcc, one.value, start.revision, limit, budget)]
+    operations.flatMap(({ request: operation }) =>
+      operation?.case === 'requestRange'
+        ? [readRange(mvcc, operation.value, start.revision, limit, budget)]
         : [],
     );
   // When a range is opened, it gets its key count from the index, which can count keys only at the

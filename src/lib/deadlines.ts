@@ -32,10 +32,10 @@ export class Deadlines<T extends Bounded = Bounded> {
   }
 
   /** Starts to watch the operation's deadline. Returns an ID for delete(). The ID is never 0. */
-  add(one: T): number {
+  add(item: T): number {
     const id = ++this.#lastId;
-    this.#pending.set(id, one);
-    if (one.deadline < this.#wakeAt) void this.#sleepUntil(one.deadline);
+    this.#pending.set(id, item);
+    if (item.deadline < this.#wakeAt) void this.#sleepUntil(item.deadline);
     return id;
   }
 
@@ -79,12 +79,12 @@ export class Deadlines<T extends Bounded = Bounded> {
     this.#sleeping = null;
     this.#wakeAt = Infinity;
     const now = this.clock.now();
-    for (const [id, one] of [...this.#pending]) {
-      if (one.deadline > now || !this.#pending.delete(id)) continue;
-      one.onDeadline();
+    for (const [id, item] of [...this.#pending]) {
+      if (item.deadline > now || !this.#pending.delete(id)) continue;
+      item.onDeadline();
     }
     let next = Infinity;
-    for (const one of this.#pending.values()) next = Math.min(next, one.deadline);
+    for (const item of this.#pending.values()) next = Math.min(next, item.deadline);
     if (next < this.#wakeAt) void this.#sleepUntil(next);
   }
 }

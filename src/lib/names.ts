@@ -273,7 +273,9 @@ async function askServer<T>(
 function takeResolver(keepsServers = false): PooledResolver {
   const now = performance.now();
   idleResolvers = idleResolvers.filter(({ createdAt }) => now - createdAt < RESOLVER_LIFE_MS);
-  const position = idleResolvers.findLastIndex((one) => one.keepsServers === keepsServers);
+  const position = idleResolvers.findLastIndex(
+    (candidate) => candidate.keepsServers === keepsServers,
+  );
   const [idle] = position < 0 ? [] : idleResolvers.splice(position, 1);
   if (idle !== undefined) return idle;
   const resolver = new dns.Resolver(QUERY_OPTIONS);
@@ -338,13 +340,15 @@ function searchList(name: string, settings: readonly Line[]): string[] {
   const completed = domains.filter((domain) => domain !== '.').map((domain) => `${name}.${domain}`);
   const dots = name.split('.').length - 1;
   const names = dots >= minDots ? [name, ...completed] : [...completed, name];
-  return names.map((one) => one.replace(/\.?$/, '.'));
+  return names.map((candidate) => candidate.replace(/\.?$/, '.'));
 }
 
 /** Returns the value of the option `name` from a line such as `options ndots:5`. */
 function numericOption(settings: readonly Line[], name: string, byDefault: number): number {
   const options = settings.filter(([key]) => key === 'options').flat();
-  return Number(options.findLast((one) => one.startsWith(`${name}:`))?.split(':')[1] ?? byDefault);
+  return Number(
+    options.findLast((option) => option.startsWith(`${name}:`))?.split(':')[1] ?? byDefault,
+  );
 }
 
 /**

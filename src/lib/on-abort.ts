@@ -38,7 +38,9 @@ export function onAnyAbort(
   signals: readonly (AbortSignal | undefined)[],
   listener: (signal: AbortSignal) => void,
 ): () => void {
-  const removeListeners = signals.map((one) => one && onAbort(one, () => listener(one)));
+  const removeListeners = signals.map(
+    (signal) => signal && onAbort(signal, () => listener(signal)),
+  );
   return () => {
     for (const removeListener of removeListeners) removeListener?.();
   };

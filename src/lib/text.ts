@@ -12,6 +12,8 @@ export function formatTime(unixMs: number): string {
 
 export function ago(seconds: number): string {
   const units = { d: 86_400, h: 3_600, min: 60 };
-  const [unit, size] = Object.entries(units).find(([, one]) => seconds >= 2 * one) ?? ['s', 1];
+  const [unit, size] = Object.entries(units).find(
+    ([, unitSeconds]) => seconds >= 2 * unitSeconds,
+  ) ?? ['s', 1];
   return `${Math.floor(seconds / size)} ${unit} ago`;
 }

@@ -71,8 +71,8 @@ function join(memberId: bigint, members: readonly MemberAnswer[]): JoiningDecisi
   }
   const led = members.filter(hasLeader);
   if (led.length === 0) return wait(whyLeaderless(first, members));
-  const outsider = led.find((one) =>
-    led.some((other) => !isSameCluster(one.cluster, other.cluster)),
+  const outsider = led.find((answer) =>
+    led.some((other) => !isSameCluster(answer.cluster, other.cluster)),
   );
   if (outsider !== undefined) {
     return wait(
@@ -88,7 +88,7 @@ function whyLeaderless(first: MemberAnswer, members: readonly MemberAnswer[]): s
   const { cluster } = first;
   // If a member has a leader but does not name the leader in its answer, that member was started
   // with --initial-cluster instead of --join.
-  const unmanaged = members.find((one) => !one.cluster.isLeaderless);
+  const unmanaged = members.find((answer) => !answer.cluster.isLeaderless);
   if (unmanaged) {
     return `${unmanaged.url} does not run with --join; restart the members with --join`;
   }
@@ -195,8 +195,9 @@ function bootstrap(
   const proposal = [first, ...urls.filter((url) => url !== first)];
   const bootstrapper = answers.find((other) => primaryUrl(other) === first);
   const dissenters = replicas.filter(
-    (one) =>
-      one.proposal.join() !== proposal.join() || one.bootstrapperId !== (bootstrapper ?? own).id,
+    (replica) =>
+      replica.proposal.join() !== proposal.join() ||
+      replica.bootstrapperId !== (bootstrapper ?? own).id,
   );
   if (dissenters.includes(own)) return { kind: 'propose', proposal, bootstrapper };
   const waitFor = (reason: string) => ({ ...wait(reason), isProposing: true });

@@ -243,7 +243,7 @@ function hasLostMajority({ own }: MemberState, { answers }: Survey): boolean {
   );
   if (present.some(hasLeader)) return false;
   const voters = own.cluster.members.filter(({ isLearner }) => !isLearner);
-  const presentVoters = voters.filter(({ id }) => present.some((one) => one.id === id));
+  const presentVoters = voters.filter(({ id }) => present.some((answer) => answer.id === id));
   // The cluster also cannot elect a leader if none of the members in `present` has data. This can
   // happen after a restore, because at first only the member that performed the restore has the
   // data.

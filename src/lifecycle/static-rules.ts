@@ -90,7 +90,7 @@ export function addedMembers(
 ): Bootstrap['members'] {
   if (initial instanceof ConfigError || initial.clusterId === cluster.clusterId) return [];
   const added = initial.members.filter(
-    (one) => !cluster.members.some(({ peerURLs }) => hasSameUrls(peerURLs, one.peerURLs)),
+    (listed) => !cluster.members.some(({ peerURLs }) => hasSameUrls(peerURLs, listed.peerURLs)),
   );
   return cluster.members.length + added.length <= initial.members.length ? added : [];
 }
@@ -110,7 +110,7 @@ function findClusterOfAdded(
   if (isRepaired || addedMembers(state, policy).length === 0) return null;
   const { memberId, clusterId } = requireBootstrap(policy);
   const second = answers.find(({ cluster }) =>
-    cluster.members.some((one) => one.id === memberId && !hasStarted(one)),
+    cluster.members.some((member) => member.id === memberId && !hasStarted(member)),
   );
   if (second === undefined || !isRunning(answers, clusterId)) return null;
   const ownId = formatPaddedId(state.own.cluster.clusterId);
@@ -187,12 +187,12 @@ function restore(own: Replica, { answers }: Survey, { members, memberId }: Boots
 function findRestored(answers: readonly MemberAnswer[], { memberId, clusterId }: Bootstrap) {
   const clusters = answers.map(({ cluster }) => cluster);
   const isAwaitedBy = ({ members }: ClusterDescription) =>
-    members.some((one) => one.id === memberId && !hasStarted(one));
+    members.some((member) => member.id === memberId && !hasStarted(member));
   return clusters.find(
-    (one) =>
-      one.clusterId !== clusterId &&
-      (one.timeline?.origin ?? 0n) !== 0n &&
-      clusters.every((other) => other.clusterId !== one.clusterId || isAwaitedBy(other)),
+    (cluster) =>
+      cluster.clusterId !== clusterId &&
+      (cluster.timeline?.origin ?? 0n) !== 0n &&
+      clusters.every((other) => other.clusterId !== cluster.clusterId || isAwaitedBy(other)),
   );
 }
 
@@ -307,14 +307,14 @@ function joinExisting({ answers, gaps }: Survey, initial: Bootstrap): JoiningDec
 /** Describes how a member's cluster differs from `--initial-cluster`, using etcd's wording. */
 function describeMismatch(answer: MemberAnswer, { members: listed }: Bootstrap): string | null {
   const { members } = answer.cluster;
-  const named = members.map((one) => ({ ...one, name: shownName(one) }));
+  const named = members.map((member) => ({ ...member, name: shownName(member) }));
   const mismatch =
     `--initial-cluster does not match the cluster at ${answer.url}, ` +
     `whose members are ${initialClusterText(named)}`;
   if (members.length !== listed.length) return `${mismatch}: member count is unequal`;
   const unlisted = members
     .toSorted((a, b) => (primaryUrl(a) < primaryUrl(b) ? -1 : 1))
-    .find(({ peerURLs }) => !listed.some((one) => hasSameUrls(one.peerURLs, peerURLs)));
+    .find(({ peerURLs }) => !listed.some((member) => hasSameUrls(member.peerURLs, peerURLs)));
   if (unlisted) {
     const member = `${formatId(unlisted.id)}, [${unlisted.peerURLs.join(' ')}]`;
     return `${mismatch}: PeerURLs: no match found for existing member (${member})`;

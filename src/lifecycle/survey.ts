@@ -104,7 +104,10 @@ export function ask(urls: readonly string[], describe: Discovery['describe'], ow
 function oneForEach(answers: readonly SurveyAnswer[]): SurveyAnswer[] {
   const preferred = [...answers.filter(isDirect), ...answers];
   return preferred
-    .filter((answer, place) => place === preferred.findIndex((one) => isSameMember(one, answer)))
+    .filter(
+      (answer, place) =>
+        place === preferred.findIndex((candidate) => isSameMember(candidate, answer)),
+    )
     .sort((a, b) => (a.url < b.url ? -1 : 1));
 }
 
@@ -113,9 +116,9 @@ function oneForEach(answers: readonly SurveyAnswer[]): SurveyAnswer[] {
  * clusters can contain the same member id: a repair on a cloned data directory creates a separate
  * cluster, in which the clone keeps the member id of the original.
  */
-function isSameMember(one: SurveyAnswer, other: SurveyAnswer): boolean {
-  if (one.id !== other.id) return false;
-  return !one.cluster || !other.cluster || one.cluster.clusterId === other.cluster.clusterId;
+function isSameMember(answer: SurveyAnswer, other: SurveyAnswer): boolean {
+  if (answer.id !== other.id) return false;
+  return !answer.cluster || !other.cluster || answer.cluster.clusterId === other.cluster.clusterId;
 }
 
 /** Whether the process has answered at a URL that it advertises. */

@@ -27,7 +27,7 @@ function metricType<T>(type: string, format: (name: string, labels: Labels, valu
     (name) => {
       if (value === null) return '';
       const series: Series<T>[] = Array.isArray(value) ? value : [[{}, value]];
-      const samples = series.map(([labels, one]) => format(name, labels, one));
+      const samples = series.map(([labels, sample]) => format(name, labels, sample));
       return `# HELP ${name} ${help}\n# TYPE ${name} ${type}\n${samples.join('')}`;
     };
 }

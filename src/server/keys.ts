@@ -79,7 +79,14 @@ export async function certificatesInUse({
   );
   const materials = await Promise.all([...new Set(sources)].map((source) => source.current()));
   const all = materials.flatMap(({ certificates }) => certificates);
-  return [...new Map(all.map((one) => [`${one.file} ${one.subject} ${one.serial}`, one])).values()];
+  return [
+    ...new Map(
+      all.map((certificate) => [
+        `${certificate.file} ${certificate.subject} ${certificate.serial}`,
+        certificate,
+      ]),
+    ).values(),
+  ];
 }
 
 function secureHosts(urls: readonly HostPort[]): string[] {

@@ -90,7 +90,7 @@ export class PeerNetwork implements Network {
     return {
       discover: async () => (isStatic ? otherPeerUrls(config) : toUrls(await this.#find(signal))),
       describe: async (url, timeoutMs = DESCRIBE_TIMEOUT_MS) => {
-        const at = this.#discovered.find((one) => one.url === url);
+        const at = this.#discovered.find((address) => address.url === url);
         // Do not connect to a name that discovery could not resolve. The connection might succeed,
         // but it would reach only one of the replicas behind that name. The caller would not notice
         // that the other replicas were never asked.

@@ -10,7 +10,7 @@ export type RaftDatabase = (typeof RAFT_DATABASES)[number];
 export const FIRST_RAFT_DATABASE: RaftDatabase = RAFT_DATABASES[0];
 
 export function isRaftDatabase(name: string): name is RaftDatabase {
-  return RAFT_DATABASES.some((one) => one === name);
+  return RAFT_DATABASES.some((database) => database === name);
 }
 
 export function otherRaftDatabase(name: RaftDatabase): RaftDatabase {

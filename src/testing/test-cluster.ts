@@ -231,9 +231,9 @@ export class TestCluster implements AsyncDisposable {
     for (const [number, group] of groups.entries()) {
       for (const name of group) groupByMember[this.#position(name)] = number;
     }
-    for (const [from, one] of groupByMember.entries()) {
+    for (const [from, group] of groupByMember.entries()) {
       for (const [to, other] of groupByMember.entries()) {
-        if (one === other) this.#links.repair(from, to);
+        if (group === other) this.#links.repair(from, to);
         else this.#links.cut(from, to);
       }
     }

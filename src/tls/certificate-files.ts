@@ -189,8 +189,10 @@ export function createMaterial(
       authorities,
       expiresAt: own ? Date.parse(own.validTo) : null,
       certificates: [
-        ...chain.map((one) => describeCertificate(one, files.cert, true)),
-        ...authorities.map((one) => describeCertificate(one, files.ca, authorities.length === 1)),
+        ...chain.map((certificate) => describeCertificate(certificate, files.cert, true)),
+        ...authorities.map((certificate) =>
+          describeCertificate(certificate, files.ca, authorities.length === 1),
+        ),
       ],
     };
   } catch (cause) {

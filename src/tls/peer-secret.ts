@@ -169,7 +169,9 @@ async function answerGreeting(socket: Socket, secret: PeerSecret | null): Promis
     await send(socket, NO_SECRET);
     return socket;
   }
-  const key = (await secret.keys()).find(({ id }) => offered.some((one) => one.equals(id)));
+  const key = (await secret.keys()).find(({ id }) =>
+    offered.some((offeredId) => offeredId.equals(id)),
+  );
   await send(socket, key?.id ?? OTHER_SECRET);
   if (key === undefined) throw new Error(`it uses another secret; ${SAME_FILE}`);
   return secret.watch(await key.accept(socket), key);

@@ -135,8 +135,8 @@ function writeMessage(
     }
     if (field.oneof !== undefined) oneofs.add(field.oneof);
     if (field.isRepeated && !Array.isArray(value)) throw invalid(field.name, value);
-    for (const one of field.isRepeated ? (value as readonly unknown[]) : [value]) {
-      writeValue(writer, field, one, depth);
+    for (const element of field.isRepeated ? (value as readonly unknown[]) : [value]) {
+      writeValue(writer, field, element, depth);
     }
   }
 }
@@ -257,7 +257,7 @@ function convertMessage(type: MessageType<unknown>, message: unknown): Record<st
     const isZero = !value || (value as { readonly length?: number }).length === 0;
     if (isZero) continue;
     json[field.name] = field.isRepeated
-      ? (value as readonly unknown[]).map((one) => convertValue(field, one))
+      ? (value as readonly unknown[]).map((element) => convertValue(field, element))
       : convertValue(field, value);
   }
   return json;

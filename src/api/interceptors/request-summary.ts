@@ -89,7 +89,7 @@ function showField(
   message: unknown,
   [property, ...rest]: readonly string[],
 ): string | string[] {
-  const field = type.fields().find((one) => one.property === property);
+  const field = type.fields().find((candidate) => candidate.property === property);
   if (!field) {
     throw new TypeError(
       `the proto option "log" names ${property}, which is not a field of ${type.name}`,

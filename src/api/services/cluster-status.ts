@@ -72,7 +72,7 @@ export async function stalledVoters(member: MemberApi): Promise<string[]> {
   return health.unhealthyIds
     .filter((id) => hasVote(member.consensus.configuration, id))
     .map((id) => {
-      const record = member.members().find((one) => one.id === id);
+      const record = member.members().find((known) => known.id === id);
       return record ? shownName(record) : formatId(id);
     });
 }

@@ -90,7 +90,9 @@ export function responseStream<Request>(
     const drained = () => new Promise<void>((resolve) => (resume = resolve));
     const withRoom: ReadWithRoom = async (read, bytesOf) => {
       while (!isOver) {
-        const result = await read().then((one) => (stream.hasRoom(bytesOf(one)) ? one : null));
+        const result = await read().then((response) =>
+          stream.hasRoom(bytesOf(response)) ? response : null,
+        );
         if (result !== null) return result;
         if (!isOver) await drained();
       }

@@ -198,10 +198,10 @@ export class BboltFile {
       if (more * pageBytes > MAX_NODE_BYTES) {
         throw damaged(`page ${id} has more than ${MAX_NODE_BYTES} bytes`);
       }
-      for (let one = id; one <= id + more; one++) {
-        const at = Math.floor(one / 8);
-        const bit = 1 << (one % 8);
-        if (visited[at]! & bit) throw damaged(`page ${one} is used twice`);
+      for (let pageId = id; pageId <= id + more; pageId++) {
+        const at = Math.floor(pageId / 8);
+        const bit = 1 << (pageId % 8);
+        if (visited[at]! & bit) throw damaged(`page ${pageId} is used twice`);
         visited[at]! |= bit;
       }
       return { id, bytes: more === 0 ? first : this.#read(id * pageBytes, (1 + more) * pageBytes) };

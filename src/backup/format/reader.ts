@@ -280,7 +280,7 @@ export class EtcdBackup {
 
   hasLease(id: bigint): boolean {
     const key = encodeLeaseKey(id);
-    return [...this.file.pages('lease')].flat().some(([one]) => one.equals(key));
+    return [...this.file.pages('lease')].flat().some(([leaseKey]) => leaseKey.equals(key));
   }
 
   #count(bucket: string): number {
@@ -394,8 +394,8 @@ export class EtcdBackup {
       // written for this page.
       yield toChunks(changes, this.leaseMask).map((write) => ({ ...write, value: null }));
       yield toChunks(
-        changes.map((one) =>
-          isOrphan(one) ? { ...one, kv: { ...one.kv, lease: NO_LEASE } } : one,
+        changes.map((change) =>
+          isOrphan(change) ? { ...change, kv: { ...change.kv, lease: NO_LEASE } } : change,
         ),
         this.leaseMask,
       );
@@ -437,7 +437,10 @@ export class EtcdBackup {
   #role(key: Buffer, value: Buffer): KvWrite {
     const name = decodeName('role', key);
     const { keyPermission } = EtcdRole.decode(value);
-    const permissions = keyPermission.map((one) => ({ ...one, type: one.permType }));
+    const permissions = keyPermission.map((permission) => ({
+      ...permission,
+      type: permission.permType,
+    }));
     return { table: 'auth', key: roleKey(name), value: Role.encode({ name, permissions }) };
   }
 }

@@ -84,9 +84,12 @@ export function chooseBeginning(candidates: readonly Candidate[]): Beginning {
   }
   const [location] = newest;
   if (location === undefined) return { kind: 'empty' };
-  const findOwner = (one: string) => offers.find((offer) => offer.locations.includes(one))?.url;
+  const findOwner = (wanted: string) =>
+    offers.find((offer) => offer.locations.includes(wanted))?.url;
   if (newest.length > 1) {
-    const listed = newest.slice(0, MAX_LISTED).map((one) => `${one} (at ${findOwner(one)})`);
+    const listed = newest
+      .slice(0, MAX_LISTED)
+      .map((backup) => `${backup} (at ${findOwner(backup)})`);
     const reason =
       `cannot tell which of ${newest.length} backups to restore: ` +
       `${listed.join(', ')}. Choose one, and restart the member that has it, setting ` +
@@ -97,7 +100,9 @@ export function chooseBeginning(candidates: readonly Candidate[]): Beginning {
   const passedOver = newestAmong(known).filter(
     (other) => lastSegment(other) !== lastSegment(location),
   );
-  const unread = all.filter(({ problem }) => problem).map((one) => `${one.url}: ${one.problem}`);
+  const unread = all
+    .filter(({ problem }) => problem)
+    .map((source) => `${source.url}: ${source.problem}`);
   return { kind: 'restore', url: findOwner(location) ?? '', location, passedOver, unread };
 }
 
@@ -129,7 +134,7 @@ function eachNameOnce(locations: readonly string[]): string[] {
  * backup comes first.
  */
 export function restoredFrom(location: string, passedOver: readonly string[] = []): bigint[] {
-  const names = [location, ...passedOver].flatMap((one) => parseBackupName(one) ?? []);
+  const names = [location, ...passedOver].flatMap((path) => parseBackupName(path) ?? []);
   const ids = [
     ...names.map(({ timelineId }) => timelineId),
     ...names.flatMap(({ after }) => after),

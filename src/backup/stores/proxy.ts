@@ -20,7 +20,7 @@ export function proxyFor(url: URL): URL | undefined {
     readVariable('NO_PROXY', 'no_proxy')
       ?.toLowerCase()
       .split(/[\s,]+/) ?? [];
-  if (!given || isLoopback(host) || exceptions.some((one) => covers(one, host, port))) {
+  if (!given || isLoopback(host) || exceptions.some((exception) => covers(exception, host, port))) {
     return undefined;
   }
   const proxy = given.includes('://') ? given : `http://${given}`;

@@ -222,7 +222,10 @@ function withoutSecrets(xml: string, { headers, body }: SdkRequest): string {
     headers['x-amz-security-token'],
     typeof body === 'string' && new URLSearchParams(body).get('WebIdentityToken'),
   ];
-  return secrets.reduce<string>((rest, one) => (one ? rest.replaceAll(one, '...') : rest), xml);
+  return secrets.reduce<string>(
+    (rest, secret) => (secret ? rest.replaceAll(secret, '...') : rest),
+    xml,
+  );
 }
 
 function toUrl({ protocol, hostname, port, path, query }: SdkRequest): URL {

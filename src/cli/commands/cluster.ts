@@ -330,7 +330,12 @@ const endpointCommands: readonly Command[] = [
         }
       } else {
         const head = ['ENDPOINT', 'HEALTH', 'TOOK', 'ERROR'];
-        const rows = list.map((one) => [one.endpoint, `${one.health}`, one.took, one.error ?? '']);
+        const rows = list.map((result) => [
+          result.endpoint,
+          `${result.health}`,
+          result.took,
+          result.error ?? '',
+        ]);
         await writeResult(
           globals,
           list,

@@ -119,7 +119,7 @@ function noSuchJob(name: string): Error {
 }
 
 function hasTick(ticks: readonly TickStatus[], tick: Date): boolean {
-  return ticks.some((one) => one.tick.getTime() === tick.getTime());
+  return ticks.some((listed) => listed.tick.getTime() === tick.getTime());
 }
 
 /** Only the application knows the schedule, so a mistyped time would run as a tick of its own. */

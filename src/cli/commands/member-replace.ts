@@ -109,7 +109,9 @@ async function viewCurrentCluster(globals: Globals) {
  */
 async function withAnswering(globals: Globals): Promise<Globals> {
   const { answers } = await askForStatus(globals);
-  const endpoints = answers.filter(({ answer }) => !answer.isLearner).map((one) => one.endpoint);
+  const endpoints = answers
+    .filter(({ answer }) => !answer.isLearner)
+    .map((outcome) => outcome.endpoint);
   return endpoints.length === 0 ? globals : { ...globals, endpoints };
 }
 

@@ -107,14 +107,15 @@ export const status = defineCommand({
     const { serves, state, tolerance, zones, summary } = verdict;
     const furthest = Math.max(...views.map(({ status }) => status?.appliedIndex ?? 0));
     const rows = views.map((view) => toRow(view, furthest));
-    const findings = [summary, ...verdict.findings].map((one) => ({
-      ...one,
-      memberIds: one.memberIds.map(formatId),
+    const findings = [summary, ...verdict.findings].map((finding) => ({
+      ...finding,
+      memberIds: finding.memberIds.map(formatId),
     }));
     // Some members get no finding, such as a learner that is joining.
     const errors = views
       .filter(
-        ({ id, error }) => error && !verdict.findings.some((one) => one.memberIds.includes(id)),
+        ({ id, error }) =>
+          error && !verdict.findings.some((finding) => finding.memberIds.includes(id)),
       )
       .map((view) => `${shownName(view)}: ${view.error}`);
     await writeResult(

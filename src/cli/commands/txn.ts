@@ -71,7 +71,7 @@ export const txn = request({
   },
   simple: (response, { globals }) => [
     response.succeeded ? 'SUCCESS\n' : 'FAILURE\n',
-    ...response.responses.flatMap((one) => ['\n', ...formatOperation(one, globals)]),
+    ...response.responses.flatMap((result) => ['\n', ...formatOperation(result, globals)]),
   ],
 });
 

@@ -128,6 +128,8 @@ function forgetServingMember(): void {
   const { id } = serving.value;
   cluster.value = {
     responding_member_id: id,
-    members: members.value.map((one) => (one.id === id ? { ...one, status: undefined } : one)),
+    members: members.value.map((member) =>
+      member.id === id ? { ...member, status: undefined } : member,
+    ),
   };
 }

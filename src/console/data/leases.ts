@@ -114,8 +114,8 @@ export async function readCoordination(leases: Map<string, LeaseDetails>, signal
   });
   const keys = [...leases.values()].flatMap(listKeys).sort((a, b) => (a.key < b.key ? -1 : 1));
   const participants: Participant[] = [];
-  await forEachInParallel(keys.filter(isParticipant), async (one) => {
-    const participant = await readParticipant(one, signal);
+  await forEachInParallel(keys.filter(isParticipant), async (leased) => {
+    const participant = await readParticipant(leased, signal);
     if (participant) participants.push(participant);
   });
   participants.sort((a, b) => a.entry.createRevision - b.entry.createRevision);
@@ -125,7 +125,7 @@ export async function readCoordination(leases: Map<string, LeaseDetails>, signal
   return {
     /** The participants of each lock or election. The first is the lock's holder or the leader. */
     queues: [...queues].sort(([a], [b]) => (a < b ? -1 : 1)),
-    registrations: keys.filter((one) => !isParticipant(one) && !isBookkeeping(one)),
+    registrations: keys.filter((leased) => !isParticipant(leased) && !isBookkeeping(leased)),
     /** The number of leases whose keys are not known yet. */
     unread: unread.length,
   };
@@ -139,13 +139,13 @@ function isQueued({ key, lease }: LeasedKey): boolean {
   return key.endsWith(`/${hexId(lease.id)}`);
 }
 
-function queueName(one: LeasedKey): Bytes {
-  return isQueued(one) ? one.key.slice(0, one.key.lastIndexOf('/')) : one.key;
+function queueName(leased: LeasedKey): Bytes {
+  return isQueued(leased) ? leased.key.slice(0, leased.key.lastIndexOf('/')) : leased.key;
 }
 
-function findLabelKey(one: LeasedKey): Bytes | undefined {
-  const key = `${queueName(one)}@${hexId(one.lease.id)}`;
-  return one.lease.keys.includes(key) ? key : undefined;
+function findLabelKey(leased: LeasedKey): Bytes | undefined {
+  const key = `${queueName(leased)}@${hexId(leased.lease.id)}`;
+  return leased.lease.keys.includes(key) ? key : undefined;
 }
 
 /** Whether the key holds a `Label`, or is an internal key of a job or an assignment. */
@@ -166,24 +166,33 @@ function isJobRun({ key }: LeasedKey): boolean {
  * that `Coordinator.once` holds while its work runs. Such a claim is recognised by its lease, which
  * has only two keys: the claim and its label.
  */
-function isParticipant(one: LeasedKey): boolean {
-  if (isJobRun(one)) return true;
-  if (isBookkeeping(one)) return false;
-  return isQueued(one) || (one.lease.keys.length === 2 && findLabelKey(one) !== undefined);
+function isParticipant(leased: LeasedKey): boolean {
+  if (isJobRun(leased)) return true;
+  if (isBookkeeping(leased)) return false;
+  return isQueued(leased) || (leased.lease.keys.length === 2 && findLabelKey(leased) !== undefined);
 }
 
 /** Returns null if the participant's key has been deleted in the meantime. */
-async function readParticipant(one: LeasedKey, signal: AbortSignal): Promise<Participant | null> {
-  const labelKey = isJobRun(one) ? one.key : findLabelKey(one);
-  const { entry } = await readKey(one.key, signal);
+async function readParticipant(
+  leased: LeasedKey,
+  signal: AbortSignal,
+): Promise<Participant | null> {
+  const labelKey = isJobRun(leased) ? leased.key : findLabelKey(leased);
+  const { entry } = await readKey(leased.key, signal);
   if (!entry) return null;
   const label = labelKey === undefined ? null : (await readKey(labelKey, signal)).entry;
   // The value of a lock's key is either empty or a marker that starts with `@raftkv/`. A key with
   // any other value belongs to an election.
   const isLock = entry.value === '' || entry.value.startsWith('@raftkv/');
   const queueKind = isLock ? 'lock' : 'election';
-  const kind = isQueued(one) ? queueKind : 'once';
-  return { ...one, name: queueName(one), kind, entry, label: label && parseLabel(label.value) };
+  const kind = isQueued(leased) ? queueKind : 'once';
+  return {
+    ...leased,
+    name: queueName(leased),
+    kind,
+    entry,
+    label: label && parseLabel(label.value),
+  };
 }
 
 function parseLabel(value: Bytes): Label | null {

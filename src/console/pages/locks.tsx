@@ -81,10 +81,10 @@ function Queue({ participants: [holder, ...waiting] }: { readonly participants: 
             </p>
           </DialogButton>
         </li>
-        {waiting.map((one) => (
-          <li key={one.key}>
+        {waiting.map((waiter) => (
+          <li key={waiter.key}>
             <span class="tag">waits</span>
-            {describeClient(one)}
+            {describeClient(waiter)}
           </li>
         ))}
       </ol>

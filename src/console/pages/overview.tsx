@@ -138,7 +138,8 @@ function MemberCard(member: Member) {
   const { id, name = hexId(id), status, phase = 'running', client_urls = [] } = member;
   const { serves, summary, findings = [] } = verdict.value;
   const role = describeRole(member);
-  const isDown = !status && [summary, ...findings].some((one) => one.member_ids?.includes(id));
+  const isDown =
+    !status && [summary, ...findings].some((finding) => finding.member_ids?.includes(id));
   // Offer to transfer the leadership only if the member that serves this page is the leader,
   // because other members refuse that request.
   const canLead =

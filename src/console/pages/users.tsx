@@ -182,7 +182,7 @@ function RoleCard({ name, permissions }: Role) {
 function PermissionCheck({ users, roles }: { readonly users: User[]; readonly roles: Role[] }) {
   const [name, setName] = useState('');
   const [key, setKey] = useState('');
-  const user = users.find((one) => one.name === name) ?? users[0];
+  const user = users.find((candidate) => candidate.name === name) ?? users[0];
   if (!user) return null;
   const answer = (access: 'READ' | 'WRITE') => {
     const isPermitted = permits(user, roles, parseKey(key), access);
@@ -193,7 +193,7 @@ function PermissionCheck({ users, roles }: { readonly users: User[]; readonly ro
       <label class="inline">
         May
         <select value={user.name} onChange={(event) => setName(event.currentTarget.value)}>
-          {options(users.map((one) => one.name))}
+          {options(users.map((listed) => listed.name))}
         </select>
       </label>
       <label class="inline">

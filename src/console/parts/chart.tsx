@@ -53,8 +53,8 @@ export function Chart({ title, unit, times, series }: ChartProps) {
         ],
         series: [
           {},
-          ...series.map((one) => ({
-            stroke: color(one.color),
+          ...series.map((line) => ({
+            stroke: color(line.color),
             width: 1.5,
             points: { show: false },
           })),

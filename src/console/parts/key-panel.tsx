@@ -56,14 +56,14 @@ export function KeyPanel({ path }: { readonly path: Bytes }) {
           {state.entry && <Facts entry={state.entry} />}
           <div class="toolbar">
             <div role="tablist" aria-label="View" class="tabs">
-              {(['Value', 'History'] as const).map((one) => (
+              {(['Value', 'History'] as const).map((title) => (
                 <button
-                  key={one}
+                  key={title}
                   role="tab"
-                  aria-selected={view === one}
-                  onClick={() => setView(one)}
+                  aria-selected={view === title}
+                  onClick={() => setView(title)}
                 >
-                  {one}
+                  {title}
                 </button>
               ))}
             </div>

@@ -301,7 +301,9 @@ function stepInGap({ ticks }: Policy, cursor: Cursor, local: LocalView): Step | 
   const until = hasResumed ? first : Math.max(first, stalledAt);
   if (now < until) return { kind: 'wait', until: Math.min(until, gap.to + 1) };
   const tick = ticks.latest(first, now);
-  const rest = (cursor.gaps ?? []).map((one) => (one === gap ? { ...gap, from: tick } : one));
+  const rest = (cursor.gaps ?? []).map((skipped) =>
+    skipped === gap ? { ...gap, from: tick } : skipped,
+  );
   const gaps = tick > first ? addGap(rest, { from: gap.from, to: tick - 1 }) : rest;
   const nextInGap = ticks.after(tick) <= gap.to ? ticks.after(tick) : undefined;
   return { kind: 'begin', tick, cursor: { ...cursor, gaps, nextInGap } };

@@ -127,7 +127,7 @@ export async function supervise<R>(
   };
   const cleanUps: (() => void)[] = [];
   const cleanUp = (): void => {
-    for (const one of cleanUps.splice(0)) one();
+    for (const task of cleanUps.splice(0)) task();
   };
   const afterGrace = (signal: AbortSignal, onDeadline: () => void) =>
     cleanUps.push(

@@ -57,7 +57,9 @@ export class Autopilot {
     const members = this.#observe().map((member) =>
       member.isLearner && member.stalledFor < 1 ? { ...member, isHealthy: true } : member,
     );
-    return wantedVoters(members, currentVoterSettings(this.context)).some((one) => one.isLearner);
+    return wantedVoters(members, currentVoterSettings(this.context)).some(
+      (member) => member.isLearner,
+    );
   }
 
   /** Whether the autopilot is about to promote or demote members. Call this only on the leader. */

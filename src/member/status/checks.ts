@@ -114,7 +114,7 @@ function* ownReports({ reports }: Reports): Generator<Finding> {
     // The Status call of the etcd API reports only error texts. Turn those texts into findings.
     const all =
       findings.length > 0 ? findings : errors.map((text) => finding('REPORTED_ERROR', text));
-    for (const own of all.filter((one) => !isReplicated(one))) {
+    for (const own of all.filter((reported) => !isReplicated(reported))) {
       const memberIds = [member.id, ...own.memberIds];
       yield { ...own, memberIds, message: `${shownName(member)}: ${own.message}` };
     }
@@ -180,11 +180,11 @@ export function findDisconnected(voters: readonly DescribedMember[]): DescribedM
       ? voter.status.uptimeSeconds >= CONNECT_SECONDS
       : leader && !voter.isUnhealthy && !lacks(leader, voter),
   );
-  return running.flatMap((one, place) =>
+  return running.flatMap((voter, place) =>
     running
       .slice(0, place)
-      .filter((other) => lacks(one, other) || lacks(other, one))
-      .map((other) => [other, one]),
+      .filter((other) => lacks(voter, other) || lacks(other, voter))
+      .map((other) => [other, voter]),
   );
 }
 
@@ -248,7 +248,9 @@ function* leaders({ reports }: Cluster): Generator<Finding> {
 }
 
 function* voters({ members, wantedVoters, hasMajority }: Cluster): Generator<Finding> {
-  const { length } = members.filter((one) => !one.isLearner && one.voteChange !== 'losing');
+  const { length } = members.filter(
+    (member) => !member.isLearner && member.voteChange !== 'losing',
+  );
   if (length % 2 === 0 && hasMajority) {
     const message = `${length} voting members tolerate no more failures than ${length - 1} would`;
     yield finding('VOTERS_EVEN', message);

@@ -151,7 +151,7 @@ export function remedyFor(code: FindingCode): string {
 }
 
 export function withCode(findings: readonly Finding[], code: FindingCode): Finding | undefined {
-  return findings.find((one) => one.code === code);
+  return findings.find((candidate) => candidate.code === code);
 }
 
 /** The message and the remedy in one line. */

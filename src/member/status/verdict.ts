@@ -72,7 +72,7 @@ export function judge(members: readonly DescribedMember[], wantedVoters = 0): Ve
     disconnected,
   });
 
-  const has = (severity: Severity) => findings.some((one) => one.severity === severity);
+  const has = (severity: Severity) => findings.some((found) => found.severity === severity);
   let code: keyof typeof STATES = 'HEALTHY';
   if (!hasMajority) code = 'NO_MAJORITY';
   else if (!hasLeader) code = 'NO_LEADER';

@@ -77,8 +77,8 @@ export class Links {
    * Whether two machines can communicate. A connection carries requests in both directions, so it
    * is enough that one of the two machines can open it.
    */
-  canConnect(one: number, other: number): boolean {
-    return !this.closedPorts.has(one) || !this.closedPorts.has(other);
+  canConnect(machine: number, other: number): boolean {
+    return !this.closedPorts.has(machine) || !this.closedPorts.has(other);
   }
 
   /** Delays all messages of a link until `untilMs`. */
