@@ -29,7 +29,7 @@ export interface ServedConnection {
   closeIdle(): void;
 }
 
-interface Place {
+interface Slot {
   readonly socket: Socket;
   readonly acceptedAt: number;
   readonly host: unknown;
@@ -44,10 +44,10 @@ class Group extends CallerTree {
    * The connections of this group. They are ordered oldest first, except that `longestIdle` moves
    * the ones that it examines to the end.
    */
-  readonly places = new Set<Place>();
+  readonly slots = new Set<Slot>();
 
-  get first(): Place | undefined {
-    return this.places.values().next().value;
+  get first(): Slot | undefined {
+    return this.slots.values().next().value;
   }
 
   /**
@@ -55,17 +55,17 @@ class Group extends CallerTree {
    * sampled connections move to the end of the set, so that the next sample is different. If one
    * host has most of the connections, only that host is sampled.
    */
-  longestIdle(except?: Place): Place | undefined {
+  longestIdle(except?: Slot): Slot | undefined {
     const host = this.largestPart();
-    const { places } = host && 2 * host.amount > this.amount ? host : this;
-    let [longest, since]: [Place | undefined, number] = [undefined, Infinity];
-    let left = Math.min(SAMPLE_SIZE, places.size);
-    for (const place of places) {
+    const { slots } = host && 2 * host.amount > this.amount ? host : this;
+    let [longest, since]: [Slot | undefined, number] = [undefined, Infinity];
+    let left = Math.min(SAMPLE_SIZE, slots.size);
+    for (const slot of slots) {
       if (left-- === 0) break;
-      const idleSince = place.connection?.idleSince ?? Infinity;
-      if (place !== except && idleSince < since) [longest, since] = [place, idleSince];
-      places.delete(place);
-      places.add(place);
+      const idleSince = slot.connection?.idleSince ?? Infinity;
+      if (slot !== except && idleSince < since) [longest, since] = [slot, idleSince];
+      slots.delete(slot);
+      slots.add(slot);
     }
     return longest;
   }
@@ -92,7 +92,7 @@ export class ConnectionBudget {
   open = 0;
   refused = 0;
   /** The open connections, except those that are being closed to make room. */
-  readonly #places = new Map<Socket, Place>();
+  readonly #slots = new Map<Socket, Slot>();
   readonly #unauthenticated = new Group();
   readonly #users = new Group();
 
@@ -121,17 +121,17 @@ export class ConnectionBudget {
 
   /** Called when a server has taken over the connection. */
   handOver(socket: Socket, connection: ServedConnection): void {
-    const place = this.#places.get(wrappedSocket(socket) ?? socket);
-    if (!place) return;
-    place.connection = connection;
-    connection.memory.onUser = () => this.#onUser(place, connection);
-    if (connection.memory.isAuthenticated) this.#onUser(place, connection);
+    const slot = this.#slots.get(wrappedSocket(socket) ?? socket);
+    if (!slot) return;
+    slot.connection = connection;
+    connection.memory.onUser = () => this.#onUser(slot, connection);
+    if (connection.memory.isAuthenticated) this.#onUser(slot, connection);
   }
 
   release(socket: Socket): void {
     this.open--;
-    const place = this.#places.get(socket);
-    if (place) this.#change('delete', place);
+    const slot = this.#slots.get(socket);
+    if (slot) this.#change('delete', slot);
   }
 
   /**
@@ -139,7 +139,7 @@ export class ConnectionBudget {
    * authenticate. This protection ends when unauthenticated connections occupy more than half of
    * all slots.
    */
-  #unused(): Place | undefined {
+  #unused(): Slot | undefined {
     const oldest = this.#unauthenticated.first;
     if (oldest && this.clock.now() - oldest.acceptedAt >= GRACE_MS) return oldest;
     const isFlood = this.#unauthenticated.amount > Math.ceil(this.limit / 2);
@@ -147,41 +147,41 @@ export class ConnectionBudget {
     return idle ?? this.#unauthenticated.largest()?.first;
   }
 
-  #onUser(place: Place, { memory }: ServedConnection): void {
-    if (!this.#places.has(place.socket)) return;
-    this.#change('delete', place);
-    place.user = memory.owner.user;
-    this.#change('add', place);
+  #onUser(slot: Slot, { memory }: ServedConnection): void {
+    if (!this.#slots.has(slot.socket)) return;
+    this.#change('delete', slot);
+    slot.user = memory.owner.user;
+    this.#change('add', slot);
     if (this.#users.amount <= Math.ceil((1 - ENTRANCE_PART) * this.limit)) return;
-    const victim = this.#victimFor(place);
-    if (victim === place) this.refused++;
+    const victim = this.#victimFor(slot);
+    if (victim === slot) this.refused++;
     this.#close(victim);
   }
 
-  #victimFor(place: Place): Place | undefined {
-    const own = this.#users.at([place.user]);
+  #victimFor(slot: Slot): Slot | undefined {
+    const own = this.#users.at([slot.user]);
     const largest = this.#users.largestPart() ?? own;
     const user = largest.amount > 2 * own.amount ? largest : own;
-    const hasRival = this.#users.hasLargerRival([place.user, place.host]);
-    return user.longestIdle(place) ?? (hasRival ? user.largest()?.first : place);
+    const hasRival = this.#users.hasLargerRival([slot.user, slot.host]);
+    return user.longestIdle(slot) ?? (hasRival ? user.largest()?.first : slot);
   }
 
-  #close(place: Place | undefined): boolean {
-    if (!place) return false;
-    this.#change('delete', place);
-    const { connection, socket } = place;
+  #close(slot: Slot | undefined): boolean {
+    if (!slot) return false;
+    this.#change('delete', slot);
+    const { connection, socket } = slot;
     if (!connection) socket.destroy();
     else if (connection.idleSince < Infinity) connection.closeIdle();
     else connection.memory.evict();
     return true;
   }
 
-  #change(change: 'add' | 'delete', place: Place): void {
-    const { user, host } = place;
-    if (change === 'add') this.#places.set(place.socket, place);
-    else this.#places.delete(place.socket);
+  #change(change: 'add' | 'delete', slot: Slot): void {
+    const { user, host } = slot;
+    if (change === 'add') this.#slots.set(slot.socket, slot);
+    else this.#slots.delete(slot.socket);
     const leaf = user === null ? this.#unauthenticated.at([host]) : this.#users.at([user, host]);
-    for (let group: Group | null = leaf; group; group = group.whole) group.places[change](place);
+    for (let group: Group | null = leaf; group; group = group.whole) group.slots[change](slot);
     if (change === 'add') leaf.add(1);
     else leaf.release(1);
   }

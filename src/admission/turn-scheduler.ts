@@ -188,10 +188,10 @@ export class TurnScheduler implements Slice {
     this.#turnEnd = null;
     this.#spentMs = 0;
     const waiting = this.#inOrder.filter(({ tasks }) => tasks.amount > 0);
-    for (const [place, work] of waiting.entries()) {
+    for (const [index, work] of waiting.entries()) {
       const now = this.clock.now();
       const leftMs = this.#openTurn(now + TURN_MS) - now;
-      this.#runQueue(work, now, now + leftMs / (waiting.length - place));
+      this.#runQueue(work, now, now + leftMs / (waiting.length - index));
     }
   };
 

@@ -339,8 +339,8 @@ async function checkClientUrls(views: readonly MemberView[], globals: Globals): 
     return answers.find((outcome) => outcome.endpoint === endpoint)?.answer.header.memberId !== id;
   });
   if (absent.length === 0) return [];
-  const places = absent.map(({ endpoint }) => endpoint).join(', ');
-  const found = `from this machine, ${notAnswering(absent.map(shownName))} at ${places}`;
+  const addresses = absent.map(({ endpoint }) => endpoint).join(', ');
+  const found = `from this machine, ${notAnswering(absent.map(shownName))} at ${addresses}`;
   const advice =
     'this is normal behind a forwarded port; otherwise check --advertise-client-urls and firewalls';
   return [warning('client URLs', found, advice)];

@@ -76,8 +76,8 @@ export function withPort(at: HostPort, port: number): HostPort {
   return tcpUrl(at.host, port, at.isSecure);
 }
 
-export function toUrls(places: readonly HostPort[]): string[] {
-  return places.map(({ url }) => url);
+export function toUrls(addresses: readonly HostPort[]): string[] {
+  return addresses.map(({ url }) => url);
 }
 
 /** Whether two lists contain the same URLs, in any order. */

@@ -19,7 +19,7 @@ import { read, send, withinTime } from '../net/handshake.js';
 const PART_BYTES = 16;
 
 function parsePipeFile(file: Buffer) {
-  const part = (place: number) => file.subarray(place * PART_BYTES, (place + 1) * PART_BYTES);
+  const part = (index: number) => file.subarray(index * PART_BYTES, (index + 1) * PART_BYTES);
   const path = `\\\\.\\pipe\\raftkv-${part(0).toString('hex')}`;
   return { path, callerPassword: part(1), listenerPassword: part(2) };
 }

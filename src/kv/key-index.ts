@@ -336,8 +336,8 @@ export class KeyHistory {
 
   #at(position: number, field: number): number {
     const older = this.#older as number[] | ChunkedNumbers;
-    const place = position * STRIDE + field;
-    return Array.isArray(older) ? (older[place] as number) : older.at(place);
+    const offset = position * STRIDE + field;
+    return Array.isArray(older) ? (older[offset] as number) : older.at(offset);
   }
 }
 
@@ -365,8 +365,8 @@ export class ChunkedNumbers {
   }
 
   at(position: number): number {
-    const place = this.#start + position;
-    return (this.#chunks[place >>> CHUNK_BITS] as Float64Array)[place & (CHUNK - 1)] as number;
+    const index = this.#start + position;
+    return (this.#chunks[index >>> CHUNK_BITS] as Float64Array)[index & (CHUNK - 1)] as number;
   }
 
   push(...numbers: readonly number[]): void {

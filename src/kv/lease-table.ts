@@ -297,8 +297,8 @@ export class LeaseTable {
   *commitInSteps(budget: StepBudget): Steps<void> {
     if (this.#reattachments.length === 0) return;
     this.isCommitting = true;
-    for (const [place, reattachment] of this.#reattachments.entries()) {
-      if (place >= KEYS_AT_ONCE && budget.isOver) yield;
+    for (const [index, reattachment] of this.#reattachments.entries()) {
+      if (index >= KEYS_AT_ONCE && budget.isOver) yield;
       this.#move(reattachment);
       budget.spend(reattachment.key.length);
     }

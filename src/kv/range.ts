@@ -302,13 +302,13 @@ class RangeRead {
       selected.push({ key, history, sortBy });
       return;
     }
-    let place = selected.length;
-    while (place > 0 && this.#compare(selected[place - 1]!.sortBy, sortBy) > 0) place--;
-    if (place > limit) return;
-    for (let to = Math.min(selected.length, limit); to > place; to--) {
+    let index = selected.length;
+    while (index > 0 && this.#compare(selected[index - 1]!.sortBy, sortBy) > 0) index--;
+    if (index > limit) return;
+    for (let to = Math.min(selected.length, limit); to > index; to--) {
       selected[to] = selected[to - 1]!;
     }
-    selected[place] = { key, history, sortBy };
+    selected[index] = { key, history, sortBy };
   }
 
   #compare(a: SortField, b: SortField): number {

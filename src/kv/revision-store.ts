@@ -84,9 +84,9 @@ function* encodeChanges(
   const removed = new Set(
     removals.filter(({ main }) => main >= from).map(({ main, sub }) => `${main}.${sub}`),
   );
-  for (let place = 0; place < revisions.length; place++) {
-    const records = toList(revisions[place]);
-    const main = from + place;
+  for (let index = 0; index < revisions.length; index++) {
+    const records = toList(revisions[index]);
+    const main = from + index;
     for (let sub = 0; sub < records.length; sub++) {
       if (removed.size === 0 || !removed.has(`${main}.${sub}`)) {
         yield { main, sub, kv: toRecord(records[sub]!, main) };

@@ -76,11 +76,11 @@ export function* sortInSteps<T>(
   }
   const left = yield* sortInSteps(items.slice(0, items.length >> 1), compare, budget);
   const right = yield* sortInSteps(items.slice(left.length), compare, budget);
-  for (let place = 0, l = 0, r = 0; place < items.length; place++) {
+  for (let index = 0, l = 0, r = 0; index < items.length; index++) {
     const takesLeft =
       r === right.length || (l < left.length && compare(left[l] as T, right[r] as T) <= 0);
-    items[place] = (takesLeft ? left[l++] : right[r++]) as T;
-    if (place % MOVES_PER_KEY === 0) budget.spend(0);
+    items[index] = (takesLeft ? left[l++] : right[r++]) as T;
+    if (index % MOVES_PER_KEY === 0) budget.spend(0);
     if (budget.isOver) yield;
   }
   return items;

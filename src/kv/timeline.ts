@@ -131,7 +131,7 @@ function lineageAfter(parent: TimelineRecord, cause: TimelineCause): Partial<Tim
       const versions = parent.ancestorAuthVersions;
       const replaced = [
         ...[...parent.restores, parent.id].map((id) => ({ id, authVersion: cause.authVersion })),
-        ...parent.ancestors.map((id, place) => ({ id, authVersion: versions[place] ?? 0 })),
+        ...parent.ancestors.map((id, index) => ({ id, authVersion: versions[index] ?? 0 })),
       ]
         // Leave out the new timeline's own ID, which is already in the list if the repair is
         // repeated after a crash.

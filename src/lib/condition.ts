@@ -25,8 +25,8 @@ export class Condition {
     const giveUp = (): void => {
       over.abort(null);
       // Do not keep the waiter until the next notification, which may never come.
-      const place = this.#waiters.indexOf(wake);
-      if (place >= 0) this.#waiters.splice(place, 1);
+      const index = this.#waiters.indexOf(wake);
+      if (index >= 0) this.#waiters.splice(index, 1);
       wake();
     };
     void clock.sleep(timeoutMs, over.signal).then(giveUp);

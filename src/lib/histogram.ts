@@ -16,13 +16,13 @@ export class Histogram {
     this.counts = new Array<number>(bounds.length + 1).fill(0);
   }
 
-  observe(figure: number): void {
+  observe(value: number): void {
     const { bounds, counts } = this;
-    let place = 0;
-    while (place < bounds.length && figure > (bounds[place] as number)) place++;
-    counts[place] = (counts[place] as number) + 1;
+    let bucket = 0;
+    while (bucket < bounds.length && value > (bounds[bucket] as number)) bucket++;
+    counts[bucket] = (counts[bucket] as number) + 1;
     this.count++;
-    this.sum += figure;
+    this.sum += value;
   }
 }
 
@@ -37,11 +37,11 @@ export class OutcomeHistograms {
   constructor(private readonly bounds: readonly number[]) {}
 
   /** @param name must come from a small set, because each name keeps its own histograms */
-  observe(name: string, hasSucceeded: boolean, figure: number): void {
+  observe(name: string, hasSucceeded: boolean, value: number): void {
     const histograms = hasSucceeded ? this.#succeeded : this.#failed;
     let histogram = histograms.get(name);
     if (!histogram) histograms.set(name, (histogram = new Histogram(this.bounds)));
-    histogram.observe(figure);
+    histogram.observe(value);
   }
 
   *all(): Iterable<{

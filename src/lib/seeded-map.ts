@@ -191,15 +191,15 @@ export class StringMap<V> {
   }
 
   set(key: string, value: V): void {
-    const place = toMapKey(key);
-    if (typeof place === 'bigint') this.#longKeys.set(place, key);
-    this.#values.set(place, value);
+    const mapKey = toMapKey(key);
+    if (typeof mapKey === 'bigint') this.#longKeys.set(mapKey, key);
+    this.#values.set(mapKey, value);
   }
 
   delete(key: string): void {
-    const place = toMapKey(key);
-    if (typeof place === 'bigint') this.#longKeys.delete(place);
-    this.#values.delete(place);
+    const mapKey = toMapKey(key);
+    if (typeof mapKey === 'bigint') this.#longKeys.delete(mapKey);
+    this.#values.delete(mapKey);
   }
 
   clear(): void {
@@ -208,7 +208,7 @@ export class StringMap<V> {
   }
 
   keys(): string[] {
-    return [...this.#values.keys()].map((place) => this.#keyAt(place));
+    return [...this.#values.keys()].map((mapKey) => this.#keyAt(mapKey));
   }
 
   values(): IterableIterator<V> {
@@ -216,11 +216,11 @@ export class StringMap<V> {
   }
 
   *[Symbol.iterator](): Iterator<[string, V]> {
-    for (const [place, value] of this.#values) yield [this.#keyAt(place), value];
+    for (const [mapKey, value] of this.#values) yield [this.#keyAt(mapKey), value];
   }
 
-  #keyAt(place: string | bigint): string {
-    return typeof place === 'string' ? place : (this.#longKeys.get(place) as string);
+  #keyAt(mapKey: string | bigint): string {
+    return typeof mapKey === 'string' ? mapKey : (this.#longKeys.get(mapKey) as string);
   }
 }
 

@@ -146,7 +146,7 @@ function obstacleToBootstrap(
     return `${url} is a load balancer in front of several replicas; ${EACH_ADDRESS}`;
   }
   const urls = [own, ...answers].map(primaryUrl).sort();
-  const shared = urls.find((url, place) => url === urls[place + 1]);
+  const shared = urls.find((url, index) => url === urls[index + 1]);
   if (shared !== undefined) return `several replicas advertise ${shared}; give each its own URL`;
   const { voters } = policy;
   if (urls.length >= voters) return null;
@@ -170,7 +170,7 @@ function obstacleToBootstrap(
  */
 function isLoadBalancer(url: string, recent: readonly SurveyAnswer[]): boolean {
   const replicas = recent.filter((answer) => answer.url === url).map(primaryUrl);
-  const changes = replicas.slice(1).filter((replica, place) => replica !== replicas[place]);
+  const changes = replicas.slice(1).filter((replica, index) => replica !== replicas[index]);
   return changes.length > 1;
 }
 

@@ -125,8 +125,8 @@ function isRolledBack(state: MemberState, found: Survey, repair: MemberAnswer): 
  * it performed the repair. If so, the repair may have been unauthorized.
  */
 function hasOutdatedUsers({ own, authVersion }: MemberState, { cluster }: MemberAnswer): boolean {
-  const place = cluster.timeline?.ancestors.indexOf(own.cluster.timeline?.id ?? 0n) ?? -1;
-  return authVersion > (cluster.ancestorAuthVersions[place] ?? 0);
+  const index = cluster.timeline?.ancestors.indexOf(own.cluster.timeline?.id ?? 0n) ?? -1;
+  return authVersion > (cluster.ancestorAuthVersions[index] ?? 0);
 }
 
 /**

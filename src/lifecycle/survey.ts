@@ -105,8 +105,8 @@ function oneForEach(answers: readonly SurveyAnswer[]): SurveyAnswer[] {
   const preferred = [...answers.filter(isDirect), ...answers];
   return preferred
     .filter(
-      (answer, place) =>
-        place === preferred.findIndex((candidate) => isSameMember(candidate, answer)),
+      (answer, index) =>
+        index === preferred.findIndex((candidate) => isSameMember(candidate, answer)),
     )
     .sort((a, b) => (a.url < b.url ? -1 : 1));
 }

@@ -70,8 +70,8 @@ export class Repair {
     ]);
     if (consensus.isStopped) throw stoppedError();
     const survivors = new Map<bigint, MemberStatus>();
-    for (const [place, id] of peers.entries()) {
-      if (answers[place]) survivors.set(id, answers[place]);
+    for (const [index, id] of peers.entries()) {
+      if (answers[index]) survivors.set(id, answers[index]);
     }
     this.reporter.checkIsolation(running, [...survivors.keys()]);
     const listNames = (isListed: (id: bigint) => boolean) =>

@@ -35,9 +35,9 @@ function metricType<T>(type: string, format: (name: string, labels: Labels, valu
 function formatHistogram(name: string, labels: Labels, value: Histogram): string {
   let text = '';
   let below = 0; // each bucket includes the lower ones
-  for (const [place, inside] of value.counts.entries()) {
+  for (const [bucket, inside] of value.counts.entries()) {
     below += inside;
-    const le = String(value.bounds[place] ?? '+Inf');
+    const le = String(value.bounds[bucket] ?? '+Inf');
     text += formatSample(`${name}_bucket`, { ...labels, le }, below);
   }
   text += formatSample(`${name}_sum`, labels, value.sum);

@@ -11,9 +11,9 @@ class IndexHistory {
 
   /** @param now the clock reading (ms) at which `index` was reached */
   add(index: LogIndex, now: number): void {
-    const place = this.#count++ % RECORDED_STEPS;
-    this.#indexes[place] = index;
-    this.#times[place] = now;
+    const slot = this.#count++ % RECORDED_STEPS;
+    this.#indexes[slot] = index;
+    this.#times[slot] = now;
   }
 
   /**

@@ -62,8 +62,8 @@ export async function discoverAddresses(
     // family that this replica listens on.
     const preferred = all.filter((address) => isIP(address) === (isIP(own.host) || 4));
     const hosts = preferred.length > 0 ? preferred : all;
-    const places = hosts.length > 0 ? hosts.map((host) => withHost(at, host)) : [at];
-    return places.map((place) => ({ ...place, name: at.host || 'localhost' }));
+    const addresses = hosts.length > 0 ? hosts.map((host) => withHost(at, host)) : [at];
+    return addresses.map((address) => ({ ...address, name: at.host || 'localhost' }));
   };
   const resolveAll = async () => (await Promise.all((await entries()).map(resolve))).flat();
   const found = await within(DISCOVERY_TIMEOUT_MS, resolveAll(), signal);

@@ -171,7 +171,7 @@ export class HttpServer {
     const lacksHost = request.httpVersion === '1.1' && request.headers.host === undefined;
     if (lacksHost) sendText(response, 400, '400 Bad Request: missing required Host header\n');
     else this.listener(request, response);
-    // Charge the request's memory only after the handler has started, so that the figures in
+    // Charge the request's memory only after the handler has started, so that the values in
     // /metrics do not include the request for /metrics itself.
     memory.add(STREAM_BYTES + estimateHeaderBytes(request));
   }

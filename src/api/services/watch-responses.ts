@@ -107,8 +107,8 @@ export class EventResponses {
       return [respond(prefix, lastFlag, encoded)];
     }
     const pieces = this.#split(encoded, prefix.length + FRAGMENT.length);
-    return pieces.map((piece, place) =>
-      respond(prefix, place < pieces.length - 1 ? FRAGMENT : lastFlag, piece),
+    return pieces.map((piece, index) =>
+      respond(prefix, index < pieces.length - 1 ? FRAGMENT : lastFlag, piece),
     );
   }
 

@@ -204,6 +204,6 @@ function isHealthy(member: ObservedMember): boolean {
 
 /** Compares two lists by the first element in which they differ. False sorts before true. */
 function compareLists(a: readonly (number | boolean)[], b: typeof a): number {
-  const place = a.findIndex((element, at) => element !== b[at]);
-  return place < 0 ? 0 : Number(a[place]) - Number(b[place]);
+  const index = a.findIndex((element, at) => element !== b[at]);
+  return index < 0 ? 0 : Number(a[index]) - Number(b[index]);
 }

@@ -59,7 +59,7 @@ export class KnownMembers {
     const members = this.list();
     const known = this.store.knownMembers;
     const hasSameIncarnations = members.every(
-      ({ incarnation }, place) => incarnation?.id === known[place]?.incarnation?.id,
+      ({ incarnation }, index) => incarnation?.id === known[index]?.incarnation?.id,
     );
     if (!hasSameIncarnations || membersText(members) !== membersText(known)) {
       this.store.saveKnownMembers(members).catch(this.fail);

@@ -230,8 +230,8 @@ export class Leases {
       const answer = consensus.isLeader
         ? await this.lessor.answer(leases)
         : await this.#forward(leases);
-      for (const [place, pending] of batch.entries()) {
-        const ttlSeconds = answer?.[place];
+      for (const [index, pending] of batch.entries()) {
+        const ttlSeconds = answer?.[index];
         if (ttlSeconds === undefined || ttlSeconds === ASK_AGAIN) this.#unsent.push(pending);
         else this.#end(pending, null, ttlSeconds);
       }

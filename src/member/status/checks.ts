@@ -103,8 +103,8 @@ export function alarmFinding(
 ): Finding[] {
   if (ids.length === 0) return [];
   const named = ids.map((id) => members.find((member) => member.id === id) ?? { id, name: '' });
-  const place = listNames(named.filter(({ id }) => id !== 0n));
-  return [finding(code, `alarm ${code}${place && ` at ${place}`}`, named)];
+  const names = listNames(named.filter(({ id }) => id !== 0n));
+  return [finding(code, `alarm ${code}${names && ` at ${names}`}`, named)];
 }
 
 function* ownReports({ reports }: Reports): Generator<Finding> {
@@ -180,9 +180,9 @@ export function findDisconnected(voters: readonly DescribedMember[]): DescribedM
       ? voter.status.uptimeSeconds >= CONNECT_SECONDS
       : leader && !voter.isUnhealthy && !lacks(leader, voter),
   );
-  return running.flatMap((voter, place) =>
+  return running.flatMap((voter, index) =>
     running
-      .slice(0, place)
+      .slice(0, index)
       .filter((other) => lacks(voter, other) || lacks(other, voter))
       .map((other) => [other, voter]),
   );
@@ -278,9 +278,12 @@ function* zones({ zones: all, tolerance }: Cluster): Generator<Finding> {
   for (const { name, isHost, voters, learners, survivesLoss } of all) {
     const members =
       pluralize(voters, 'voter') + (learners ? `, ${pluralize(learners, 'learner')}` : '');
-    const place = `${isHost ? 'host' : 'zone'} ${name}: ${members}`;
-    if (survivesLoss) yield finding('ZONE_SPARE', `${place}; the cluster can tolerate losing it`);
-    else yield finding('ZONE_NEEDED', `${place}; the cluster cannot tolerate losing it`);
+    const description = `${isHost ? 'host' : 'zone'} ${name}: ${members}`;
+    if (survivesLoss) {
+      yield finding('ZONE_SPARE', `${description}; the cluster can tolerate losing it`);
+    } else {
+      yield finding('ZONE_NEEDED', `${description}; the cluster cannot tolerate losing it`);
+    }
   }
 }
 

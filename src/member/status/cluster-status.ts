@@ -145,11 +145,11 @@ export class StatusReporter {
     const incoming = latest?.voters ?? configuration.voters;
     const outgoing = latest?.outgoingVoters.length ? latest.outgoingVoters : incoming;
     const unhealthyIds = leader?.health?.unhealthyIds ?? [];
-    return withUnknown(known, [...incoming, ...outgoing]).map((member, place) => {
+    return withUnknown(known, [...incoming, ...outgoing]).map((member, index) => {
       const { id, name, peerURLs, clientURLs, zone = '', votersOption = 0 } = member;
       const [isIncoming, isOutgoing] = [incoming.includes(id), outgoing.includes(id)];
       const change = isIncoming ? 'gaining' : 'losing';
-      const status = statuses[place];
+      const status = statuses[index];
       return {
         id,
         name,

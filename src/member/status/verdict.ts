@@ -48,7 +48,7 @@ export function judge(members: readonly DescribedMember[], wantedVoters = 0): Ve
       return failureTolerance(sets, (voter) => reached.includes(voter));
     });
     // The cluster survives N failures if N + 1 voters could each lead it despite N failures.
-    const assured = asLeader.sort((a, b) => b - a).map((own, place) => Math.min(own, place));
+    const assured = asLeader.sort((a, b) => b - a).map((own, rank) => Math.min(own, rank));
     return Math.max(
       failureTolerance(sets, () => false),
       ...assured,

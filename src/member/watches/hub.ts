@@ -335,11 +335,11 @@ export class WatchHub {
     // Keep only the positions of each group's first and last event. A list of events per group
     // could take too much memory, because every group may match all events.
     const spans = new Map<WatchGroup, { readonly first: number; last: number }>();
-    for (const [place, { key, isDelete }] of events.entries()) {
+    for (const [index, { key, isDelete }] of events.entries()) {
       for (const group of this.#synced.findGroups(key, isDelete)) {
         const span = spans.get(group);
-        if (span === undefined) spans.set(group, { first: place, last: place });
-        else span.last = place;
+        if (span === undefined) spans.set(group, { first: index, last: index });
+        else span.last = index;
         if (this.#mustPause()) yield;
       }
     }
