@@ -149,7 +149,8 @@ test("the first run of etcd's tool is reported as new, and the third as warm", a
   const script = '#!/bin/sh\necho >>"$0.runs"\necho "Requests/sec: $(wc -l <"$0.runs")"\n';
   writeFileSync(tool, script, { mode: 0o755 });
   const contestant = raftkv();
-  await toolMeasurement('get-single', { tool, hasWarmUp: true, scale: 1 }).measure([contestant]);
+  const options = { tool, hasWarmUp: true, scale: 1, isSecure: false };
+  await toolMeasurement('get-single', options).measure([contestant]);
   assert.equal(
     renderToolTable([contestant], 1, new Set()).split('\n').at(-1),
     '| gets of one key | `range foo --total=10000 --conns=1 --clients=1` | 1 | - | 3 | - |',

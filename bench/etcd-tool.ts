@@ -4,10 +4,11 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { run } from '../test/support/programs.js';
 import { methods } from '../test/support/wire/etcd-messages.js';
 import { call, type Cluster } from '../test/system/cluster/harness.js';
-import { connectTo, type Contestant, cpuMs, withClusters } from './contestants.js';
+import { connectTo, type Contestant, cpuMs, startCluster, withClusters } from './contestants.js';
 import { median, repeat } from './load.js';
 import { formatNumber, ratios, summarize } from './report.js';
 import type { Measurement } from './rounds.js';
+import { enableUsers, startWithTls } from './secure.js';
 
 /** A command of `tools/benchmark`, a program in etcd's repository. */
 interface Command {
@@ -147,6 +148,8 @@ export interface ToolOptions {
   readonly hasWarmUp: boolean;
   /** Multiplies the amount of work of each command. */
   readonly scale: number;
+  /** With TLS between all processes, and a user who is not root. */
+  readonly isSecure: boolean;
 }
 
 /** What each run of a command on one cluster is reported as. The second run only warms it up. */
@@ -174,12 +177,21 @@ function argumentsOf({ args, total, conns, clients }: Command, scale: number): s
  */
 export function toolMeasurement(name: CommandName, options: ToolOptions): Measurement {
   const command: Command = COMMANDS[name];
+  let tlsUrls: readonly string[] = [];
+  const startSecurely = async (contestant: Contestant): Promise<Cluster> => {
+    const cluster = await contestant.prepareCluster({ peerScheme: 'https' });
+    tlsUrls = await startWithTls(cluster);
+    return cluster;
+  };
   const measureCluster = async (contestant: Contestant, cluster: Cluster) => {
     await storeKeys(cluster, command);
+    const urls = options.isSecure ? tlsUrls : cluster.endpoints;
+    const login = options.isSecure ? await enableUsers(cluster, 'app') : [];
     for (const state of options.hasWarmUp ? RUNS : RUNS.slice(0, 1)) {
       await sleep(SETTLE_MS);
+      const endpoints = command.isAtLeader ? [urls[await leaderIndex(cluster)]] : urls;
       const usedBefore = cpuMs(cluster);
-      const figure = await runTool(cluster, command, options);
+      const figure = await runTool(command, [`--endpoints=${endpoints.join()}`, ...login], options);
       console.error(`${contestant.name}: ${state ?? 'warm-up'}: ${formatNumber(figure)}`);
       if (state === undefined) continue;
       const usedSeconds = (cpuMs(cluster) - usedBefore) / 1000;
@@ -192,7 +204,11 @@ export function toolMeasurement(name: CommandName, options: ToolOptions): Measur
     async measure(inTurn) {
       console.error(`${name}: benchmark ${argumentsOf(command, options.scale)}`);
       for (const contestant of inTurn) {
-        await withClusters([contestant], ([runner]) => measureCluster(contestant, runner!.cluster));
+        await withClusters(
+          [contestant],
+          ([runner]) => measureCluster(contestant, runner!.cluster),
+          options.isSecure ? startSecurely : startCluster,
+        );
       }
     },
   };
@@ -210,13 +226,16 @@ async function storeKeys(cluster: Cluster, { stored }: Command): Promise<void> {
   ).finally(() => connection.close());
 }
 
-async function runTool(cluster: Cluster, command: Command, { tool, scale }: ToolOptions) {
-  const endpoints = command.isAtLeader ? [(await cluster.leader()).endpoint] : cluster.endpoints;
+async function leaderIndex(cluster: Cluster): Promise<number> {
+  return cluster.members.indexOf(await cluster.leaderByMetrics());
+}
+
+async function runTool(command: Command, flags: readonly string[], { tool, scale }: ToolOptions) {
   const args = argumentsOf(command, scale).split(' ');
   const exiting = new AbortController();
   const stop = () => exiting.abort();
   process.once('exit', stop);
-  const output = await run(tool, [...args, `--endpoints=${endpoints.join()}`, '--precise'], {
+  const output = await run(tool, [...args, ...flags, '--precise'], {
     timeout: TIMEOUT_MS,
     signal: exiting.signal,
   }).finally(() => process.off('exit', stop));

@@ -44,6 +44,7 @@ Other loads:
                      ${COMMAND_NAMES.slice(0, 7).join(', ')},
                      ${COMMAND_NAMES.slice(7).join(', ')}
     --new            only the first run
+    --secure         with TLS and users. Use it only with put, get and list
     --results FILE   keep the rounds in this file, measure only those that it lacks, and print all.
                      With --rounds 0, measure nothing
     --picture FILE   some of the commands, and the steady load apart and on loopback, drawn as SVG
@@ -183,7 +184,7 @@ function chooseCommands(): CommandName[] {
 
 function chooseMeasurements(): Measurement[] {
   if (values.tool === undefined) return [{ name: 'overload', measure: runRound }];
-  const options = { tool: values.tool, hasWarmUp: !values.new, scale };
+  const options = { tool: values.tool, hasWarmUp: !values.new, scale, isSecure: values.secure };
   const commands = chooseCommands().map((name) => toolMeasurement(name, options));
   if (values.picture === undefined) return commands;
   const steadyLoads = [0, 20].map((rttMs) => ({

@@ -1,12 +1,10 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { readdirSync, statSync, writeFileSync } from 'node:fs';
+import { readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
-import { makeCertificate } from '../src/tls/make-certificate.js';
 import { copyOf, missing, run } from '../test/support/programs.js';
-import { auth } from '../test/support/wire/etcd-messages.js';
-import { callOnce, type Cluster, type Place } from '../test/system/cluster/harness.js';
+import type { Cluster, Place } from '../test/system/cluster/harness.js';
 import { freePort } from '../test/system/cluster/ports.js';
 import {
   type Contestant,
@@ -19,6 +17,7 @@ import {
   withClusters,
 } from './contestants.js';
 import { percentile } from './load.js';
+import { enableUsers, startWithTls } from './secure.js';
 
 export interface SteadyOptions {
   readonly updatesPerSecond: number;
@@ -31,7 +30,6 @@ export interface SteadyOptions {
 
 const PERCENTILES = { p50: 0.5, p99: 0.99, 'p99.9': 0.999 };
 const MINUTE_MS = 60_000;
-const DAY_MS = 86_400_000;
 
 /**
  * Sends the load of test/interop/clients/go/steady to a new cluster of each contestant. Several
@@ -55,7 +53,8 @@ export async function measureSteady(
       const { cluster } = runner;
       const load = await startGo(cluster, 'steady', [
         `--endpoints=${(tlsUrls.get(cluster) ?? cluster.endpoints).join()}`,
-        ...(options.isSecure ? await enableUsers(cluster) : []),
+        // Only root may compact.
+        ...(options.isSecure ? await enableUsers(cluster, 'root') : []),
         `--updates=${options.updatesPerSecond}`,
         `--window=${options.minutes}m`,
         `--loads=${runners.length}`,
@@ -110,44 +109,6 @@ async function prepare(contestant: Contestant, { isSecure, rttMs }: SteadyOption
   const cluster = await contestant.prepareCluster({ peerScheme, argsOf });
   await startGo(cluster, 'relay', [`--rtt=${rttMs}ms`, ...pairs]);
   return cluster;
-}
-
-const certFile = ({ directory }: Cluster) => join(directory, 'cert.pem');
-
-/** Returns the URLs with TLS. Each member keeps its port without TLS for the set-up. */
-async function startWithTls(cluster: Cluster): Promise<string[]> {
-  const { cert, keyPem } = makeCertificate({
-    name: { commonName: 'bench' },
-    hosts: ['127.0.0.1'],
-    from: Date.now() - DAY_MS,
-    until: Date.now() + DAY_MS,
-  });
-  const keyFile = join(cluster.directory, 'key.pem');
-  writeFileSync(certFile(cluster), cert);
-  writeFileSync(keyFile, keyPem, { mode: 0o600 });
-  const urls: string[] = [];
-  for (const member of cluster.members) {
-    const url = `https://127.0.0.1:${await freePort()}`;
-    urls.push(url);
-    member.start([
-      `--listen-client-urls=http://127.0.0.1:${member.clientPort},${url}`,
-      `--cert-file=${certFile(cluster)}`,
-      `--key-file=${keyFile}`,
-      '--peer-auto-tls',
-    ]);
-  }
-  return urls;
-}
-
-/** Returns the arguments with which the load logs in. It needs the role root to compact. */
-async function enableUsers(cluster: Cluster): Promise<string[]> {
-  const { clientPort } = await cluster.leader();
-  const [name, password] = ['root', 'bench'];
-  await callOnce(clientPort, auth.userAdd, { name, password });
-  await callOnce(clientPort, auth.roleAdd, { name });
-  await callOnce(clientPort, auth.userGrantRole, { user: name, role: name });
-  await callOnce(clientPort, auth.enable, {});
-  return [`--cacert=${certFile(cluster)}`, `--user=${name}:${password}`];
 }
 
 /** The load has written its objects, and begins when its input ends. */

@@ -4,7 +4,6 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { PROJECT, run } from '../support/programs.js';
-import { until } from '../support/until.js';
 import {
   type Bootstrap,
   Cluster,
@@ -18,7 +17,6 @@ import { Network } from './network.js';
 
 /** Long enough for an election, and for some writes after it. */
 const OUTAGE_MS = 3.5 * electionTimeoutMs;
-const PROBE_PAUSE_MS = 200;
 
 export interface TestbedOptions {
   /** Default: raftkv. */
@@ -81,16 +79,8 @@ export class Testbed {
     await Promise.all(this.cluster.members.map((member) => this.cluster.memberReady(member)));
   }
 
-  /** Reads the metrics, because other ways to find the leader may need a user. */
-  async leader(): Promise<MemberProcess> {
-    let member!: MemberProcess;
-    await until('a member leads', async () => {
-      for (member of this.cluster.members) {
-        if ((await metricsOf(member))('etcd_server_is_leader') === 1) return true;
-      }
-      return sleep(PROBE_PAUSE_MS, false);
-    });
-    return member;
+  leader(): Promise<MemberProcess> {
+    return this.cluster.leaderByMetrics();
   }
 
   async follower(): Promise<MemberProcess> {

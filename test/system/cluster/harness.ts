@@ -229,6 +229,18 @@ export class Cluster {
     return findLeader(this.members);
   }
 
+  /** Like `leader`, but needs no login. */
+  async leaderByMetrics(): Promise<MemberProcess> {
+    let leader!: MemberProcess;
+    await until('a member leads', async () => {
+      for (leader of this.members) {
+        if (/^etcd_server_is_leader 1$/m.test((await leader.probe('/metrics')).text)) return true;
+      }
+      return sleep(PROBE_PAUSE_MS, false);
+    });
+    return leader;
+  }
+
   async followers(): Promise<MemberProcess[]> {
     const leader = await this.leader();
     return this.members.filter((member) => member !== leader);

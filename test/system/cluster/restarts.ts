@@ -90,18 +90,6 @@ export async function enableAuth(member: MemberProcess): Promise<void> {
   await member.call(auth.enable);
 }
 
-/** `cluster.leader()` would need a login. */
-async function leaderByMetrics({ members }: Cluster): Promise<MemberProcess> {
-  let leader!: MemberProcess;
-  await until('a member leads', async () => {
-    for (leader of members) {
-      if (/^etcd_server_is_leader 1$/m.test((await leader.probe('/metrics')).text)) return true;
-    }
-    return false;
-  });
-  return leader;
-}
-
 /** Restarts the leader and a follower in turn, as docs/how-to/upgrade.md advises. */
 export async function assertInvisibleRestarts(t: TestContext, restarts: number) {
   const isShort = restarts < 100;
@@ -121,7 +109,7 @@ export async function assertInvisibleRestarts(t: TestContext, restarts: number) 
   const balanced = await startApplication(cluster, 'balanced', [balancer.endpoint], isShort);
 
   for (let count = 0; count < restarts; count++) {
-    const leader = await leaderByMetrics(cluster);
+    const leader = await cluster.leaderByMetrics();
     const followers = cluster.members.filter((one) => one !== leader);
     const member = [leader, followers[0], leader, followers[1]][count % 4] as MemberProcess;
     const passes = (path: string) =>
