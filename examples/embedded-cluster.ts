@@ -30,12 +30,12 @@ const nodes = await Promise.all(
 );
 await Promise.all(nodes.map((node) => node.ready({ timeoutMs: 30_000 })));
 
-const [one] = nodes;
-const leader = nodes.find((node) => node.id === one?.status().leader);
-if (!one || !leader) throw new Error('the cluster has no leader');
+const [first] = nodes;
+const leader = nodes.find((node) => node.id === first?.status().leader);
+if (!first || !leader) throw new Error('the cluster has no leader');
 console.log(`three members, ${leader.name} leads in term ${leader.status().term}`);
 
-await one.coordinator().put('greeting', 'hello from api-1');
+await first.coordinator().put('greeting', 'hello from api-1');
 for (const node of nodes) {
   console.log(`${node.name} reads: ${(await node.coordinator().get('greeting'))?.value}`);
 }

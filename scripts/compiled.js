@@ -66,7 +66,7 @@ function useSourceUrl({ onLoad }) {
 
 /** Removes the folders of killed runs. Another run may do the same at this moment. */
 function removeOldFolders(modules) {
-  for (const name of readdirSync(modules).filter((one) => one.startsWith(PREFIX))) {
+  for (const name of readdirSync(modules).filter((entry) => entry.startsWith(PREFIX))) {
     const folder = join(modules, name);
     const found = statSync(folder, { throwIfNoEntry: false });
     if (found && Date.now() - found.mtimeMs > DAY_MS) {

@@ -118,12 +118,12 @@ function unmarkedDeclaration(reflection) {
         ? [`const ${name}: {`, ...members(type.declaration.children)]
         : [`const ${name}: ${type}`];
     case Kind.Function:
-      return signatures.map((one) => `function ${name}${signature(one)}`);
+      return signatures.map((overload) => `function ${name}${signature(overload)}`);
     case Kind.Accessor:
       return [`get ${name}(): ${getSignature.type}`];
     case Kind.Constructor:
     case Kind.Method:
-      return signatures.map((one) => name + signature(one));
+      return signatures.map((overload) => name + signature(overload));
     case Kind.Property: {
       const key = name.includes('-') ? `"${name}"` : name;
       return [
@@ -138,7 +138,7 @@ function unmarkedDeclaration(reflection) {
 function alias(head, type) {
   const line = `type ${head} = ${type}`;
   if (type.type !== 'union' || line.length <= MAX_COLUMNS) return [line];
-  return [`type ${head} =`, ...type.types.map((one) => `  | ${one}`)];
+  return [`type ${head} =`, ...type.types.map((alternative) => `  | ${alternative}`)];
 }
 
 function signature(reflection) {

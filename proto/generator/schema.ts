@@ -136,9 +136,9 @@ export function readPackages(folder: string): Package[] {
   const types = new Map(files.flatMap(declaredTypes).map((type) => [type.fullName, type]));
   return files.map((file) => ({
     name: file.package,
-    enums: file.enumType.map((one) => readEnum(one, file.package, types)),
-    messages: file.messageType.map((one) => readMessage(one, file.package, types)),
-    services: file.service.map((one) => readService(one, file.package, types, definitions)),
+    enums: file.enumType.map((enumType) => readEnum(enumType, file.package, types)),
+    messages: file.messageType.map((message) => readMessage(message, file.package, types)),
+    services: file.service.map((service) => readService(service, file.package, types, definitions)),
   }));
 }
 
@@ -156,7 +156,10 @@ function fileDescriptors(definitions: PackageDefinition): FileDescriptor[] {
 
 function declaredTypes(file: FileDescriptor): TypeName[] {
   const pathsOf = ({ name, nestedType, enumType }: MessageDescriptor): string[] => {
-    const inner = [...nestedType.flatMap(pathsOf), ...enumType.map((one) => one.name)];
+    const inner = [
+      ...nestedType.flatMap(pathsOf),
+      ...enumType.map((nestedEnum) => nestedEnum.name),
+    ];
     return [name, ...inner.map((path) => `${name}.${path}`)];
   };
   const paths = [...file.messageType.flatMap(pathsOf), ...file.enumType.map(({ name }) => name)];
@@ -178,7 +181,10 @@ function resolve(name: string, scope: string, types: TypeNames): TypeName {
 }
 
 function readEnum({ name, value }: EnumDescriptor, scope: string, types: TypeNames): Enum {
-  const values = value.map((one) => ({ name: one.name, number: one.number ?? 0 }));
+  const values = value.map((enumValue) => ({
+    name: enumValue.name,
+    number: enumValue.number ?? 0,
+  }));
   return { ...resolve(name, scope, types), values };
 }
 
@@ -187,9 +193,9 @@ function readMessage(message: MessageDescriptor, scope: string, types: TypeNames
   return {
     ...type,
     name: message.name,
-    fields: message.field.map((one) => readField(one, message, type.fullName, types)),
-    enums: message.enumType.map((one) => readEnum(one, type.fullName, types)),
-    messages: message.nestedType.map((one) => readMessage(one, type.fullName, types)),
+    fields: message.field.map((field) => readField(field, message, type.fullName, types)),
+    enums: message.enumType.map((nestedEnum) => readEnum(nestedEnum, type.fullName, types)),
+    messages: message.nestedType.map((nested) => readMessage(nested, type.fullName, types)),
   };
 }
 

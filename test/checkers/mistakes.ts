@@ -161,7 +161,7 @@ export function plant(mistake: Mistake): void {
   const file = join(PROJECT, mistake.file);
   // The bundler chooses its own line breaks, and appends digits to some names.
   const gap = String.raw`\d*\s*`;
-  const characters = mistake.code.match(/\S/g)!.map((one) => one.replace(/\W/, '\\$&'));
+  const characters = mistake.code.match(/\S/g)!.map((character) => character.replace(/\W/, '\\$&'));
   const places = [...readFileSync(file, 'utf8').matchAll(new RegExp(characters.join(gap), 'g'))];
   const problem = `${mistake.file} has \`${mistake.code}\` ${places.length} times`;
   assert.equal(places.length, 1, `${problem}: update test/checkers/mistakes.ts`);

@@ -73,7 +73,7 @@ const lockOptions = () => ({ ttlMs, ...(randomInt(4) === 0 && { waitMs: randomIn
 
 /** Uses one system call, so that a kill does not separate the operations. */
 function record(...operations: Operation[]): void {
-  appendFileSync(file, operations.map((one) => `${JSON.stringify(one)}\n`).join(''));
+  appendFileSync(file, operations.map((operation) => `${JSON.stringify(operation)}\n`).join(''));
 }
 
 type Begun = Pick<Operation, 'object' | 'client' | 'call' | 'tick' | 'attempt' | 'lastCompleted'>;

@@ -29,7 +29,7 @@ const OUTAGE_MS = 2 * TTL_MS;
 
 const recipeOf = ({ object }: Operation) => object.split('-')[0];
 const countOf = (recipe: string, history: readonly Operation[]) =>
-  history.filter((one) => recipeOf(one) === recipe).length;
+  history.filter((operation) => recipeOf(operation) === recipe).length;
 
 /** A process of recipes-child.ts, with its history over all restarts. */
 class Application {
@@ -60,7 +60,9 @@ class Application {
   }
 
   get history(): Operation[] {
-    const lines = this.#files.flatMap((one) => readFileSync(one, 'utf8').split('\n').slice(0, -1));
+    const lines = this.#files.flatMap((file) =>
+      readFileSync(file, 'utf8').split('\n').slice(0, -1),
+    );
     const records = lines.map((line) => JSON.parse(line) as Operation);
     const latest = new Map(records.map((operation) => [operation.id, operation]));
     return [...latest.values()].filter(({ kind }) => kind !== 'refused');
@@ -70,7 +72,9 @@ class Application {
   async progress(): Promise<void> {
     const since = Number(process.hrtime.bigint() / 1000n);
     await eventually(() => {
-      const used = this.history.filter((one) => one.call > since && one.return).map(recipeOf);
+      const used = this.history
+        .filter((operation) => operation.call > since && operation.return)
+        .map(recipeOf);
       const missing = RECIPES.filter((recipe) => !used.includes(recipe)).join(', ');
       assert.ok(!missing || !this.process.isRunning, `${this.name} no longer gets: ${missing}`);
     });
@@ -88,7 +92,7 @@ export async function checkRecipes(only: string[] | undefined, parent: string): 
   const file = join(folder, 'history.json');
   writeFileSync(file, JSON.stringify(history));
   await run(checker, [file]);
-  const missing = KINDS.filter((kind) => !history.some((one) => one.kind === kind));
+  const missing = KINDS.filter((kind) => !history.some((operation) => operation.kind === kind));
   assert.deepEqual(missing, [], 'the history lacks these operations, so it proves too little');
   const counts = RECIPES.map((recipe) => `${recipe} ${countOf(recipe, history)}`);
   console.log(`${history.length} operations are linearizable: ${counts.join(', ')}`);

@@ -58,7 +58,7 @@ export class Charts {
       const least = isShort ? (LEAST_IN_SHORT_RUN[quantity] ?? usual) : usual;
       const medianOf = (quarter: number) => {
         const within = points.filter(
-          (one) => Math.ceil((4 * one.minute) / this.minutes) === quarter,
+          (point) => Math.ceil((4 * point.minute) / this.minutes) === quarter,
         );
         if (within.length > 0) return median(within.map(({ value }) => value));
         throw new Error(`quarter ${quarter} has no ${quantity} measurement: raise --minutes`);
@@ -78,8 +78,8 @@ export class Charts {
     return [
       `<svg xmlns="http://www.w3.org/2000/svg" ${size} font-family="sans-serif" font-size="11">`,
       `<rect ${size} fill="white"/>`,
-      ...quantities.flatMap((quantity, place) => [
-        `<g transform="translate(${LEFT} ${TOP + place * CHART_HEIGHT})">`,
+      ...quantities.flatMap((quantity, index) => [
+        `<g transform="translate(${LEFT} ${TOP + index * CHART_HEIGHT})">`,
         ...this.#drawChart(quantity),
         '</g>',
       ]),
@@ -105,11 +105,11 @@ export class Charts {
       ...times.map((minute) =>
         text(x(minute), PLOT_HEIGHT + LINE, `${formatNumber(minute)} min`, 'text-anchor="middle"'),
       ),
-      ...lines.flatMap(({ name, points }, place) => {
+      ...lines.flatMap(({ name, points }, index) => {
         const path = points.map(({ minute, value }) => `${x(minute)},${y(value)}`).join(' ');
         return [
-          `<polyline points="${path}" stroke="${COLORS[place]}" fill="none"/>`,
-          text(PLOT_WIDTH + LINE / 2, (place + 1) * LINE, name, `fill="${COLORS[place]}"`),
+          `<polyline points="${path}" stroke="${COLORS[index]}" fill="none"/>`,
+          text(PLOT_WIDTH + LINE / 2, (index + 1) * LINE, name, `fill="${COLORS[index]}"`),
         ];
       }),
     ];

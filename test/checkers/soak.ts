@@ -216,7 +216,7 @@ class Soak {
       const done = await c.keys('app/done/');
       const problem = `VIOLATED the application has stopped working:\n${this.application.output}`;
       assert.ok(done.length === APPLICATION_KEYS, problem);
-      const haveEvents = watches.every(({ events }, place) => events > before[place]!);
+      const haveEvents = watches.every(({ events }, index) => events > before[index]!);
       assert.ok(haveEvents, 'VIOLATED a watch has stopped');
     });
   }

@@ -56,7 +56,9 @@ export async function installStryker(): Promise<Instrumenter> {
 /** The files in and below `folders`, relative to the project. */
 export function filesIn(folders: readonly string[], ending: string): string[] {
   const filesOf = (folder: string) =>
-    readdirSync(join(PROJECT, folder), { recursive: true }).map((one) => join(folder, String(one)));
+    readdirSync(join(PROJECT, folder), { recursive: true }).map((entry) =>
+      join(folder, String(entry)),
+    );
   return folders
     .flatMap((place) => (place.endsWith(ending) ? [place] : filesOf(place)))
     .filter((file) => file.endsWith(ending))
@@ -92,9 +94,15 @@ export async function buildIn(stryker: Instrumenter, chosen: readonly Mutant[]):
     const { code } = await transform(content, { loader: 'ts', target: 'node20', banner });
     writeFileSync(join(COMPILED, name.replace(/\.ts$/, '.js')), code);
   }
-  const changeOf = (one: StrykerMutant) => [one.fileName, one.location, one.replacement];
+  const changeOf = (candidate: StrykerMutant) => [
+    candidate.fileName,
+    candidate.location,
+    candidate.replacement,
+  ];
   return chosen.map((mutant) => {
-    const built = mutants.find((one) => isDeepStrictEqual(changeOf(one), changeOf(mutant)));
+    const built = mutants.find((candidate) =>
+      isDeepStrictEqual(changeOf(candidate), changeOf(mutant)),
+    );
     assert.ok(built, `${mutant.fileName} has changed while it was read: run the check again`);
     return { ...mutant, id: built.id };
   });

@@ -25,7 +25,7 @@ test(
     const root = await temporaryDirectory(t);
     const settings = ['user.name=test', 'user.email=test@localhost', 'commit.gpgsign=false'];
     const git = (...args: string[]) =>
-      execFileSync('git', [...settings.flatMap((one) => ['-c', one]), ...args], {
+      execFileSync('git', [...settings.flatMap((setting) => ['-c', setting]), ...args], {
         cwd: root,
         encoding: 'utf8',
         stdio: 'pipe',

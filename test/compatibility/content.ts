@@ -56,8 +56,8 @@ export async function fill(client: Client, prefix: string): Promise<void> {
   await client.call(AuthService.UserAdd, { name: user, password: 'first' });
   await client.call(AuthService.UserChangePassword, { name: user, password: 'second' });
   await client.call(AuthService.UserAdd, { name: deleted, options: { noPassword: true } });
-  for (const one of [role, deleted]) {
-    await client.call(AuthService.UserGrantRole, { user, role: one });
+  for (const granted of [role, deleted]) {
+    await client.call(AuthService.UserGrantRole, { user, role: granted });
   }
   await client.call(AuthService.UserRevokeRole, { name: user, role: deleted });
   await client.call(AuthService.UserDelete, { name: deleted });

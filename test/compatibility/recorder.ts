@@ -58,11 +58,16 @@ export function recordedMessages(names: ReadonlyMap<bigint, string>): Recorded[]
   });
   const toReplay = inStreams.filter(isReplayed);
   // The last heartbeat says that the last entry is committed.
-  const changes = toReplay.filter((one) => one === toReplay.at(-1) || !isHeartbeat(one));
-  const others = [...inStreams, ...calls].filter((one) => !isReplayed(one));
+  const changes = toReplay.filter(
+    (message) => message === toReplay.at(-1) || !isHeartbeat(message),
+  );
+  const others = [...inStreams, ...calls].filter((message) => !isReplayed(message));
   // The longest message of each kind, because it has the most fields.
   const byLength = others.toSorted((a, b) => a.bytes.length - b.bytes.length);
-  const all = [...changes, ...new Map(byLength.map((one) => [one.kinds[0], one])).values()];
+  const all = [
+    ...changes,
+    ...new Map(byLength.map((message) => [message.kinds[0], message])).values(),
+  ];
   requireAll(allCommandKinds(), changes);
   requireAll(allMessageKinds(), all);
   return all;

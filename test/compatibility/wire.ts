@@ -91,7 +91,9 @@ export function allCommandKinds(): string[] {
     changeMember: MemberChange_Kind,
   };
   return Object.keys(CommandKind).flatMap((kind) =>
-    operations[kind] ? Object.keys(operations[kind]).map((one) => `${kind}.${one}`) : kind,
+    operations[kind]
+      ? Object.keys(operations[kind]).map((operation) => `${kind}.${operation}`)
+      : kind,
   );
 }
 

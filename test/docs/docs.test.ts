@@ -205,7 +205,7 @@ test('the examples for contributors are lines of the files that they name, in th
       let position = 0;
       for (const line of lines.trimEnd().split('\n')) {
         const found = code.findIndex(
-          (one, at) => at >= position && one.trim() === line.slice(1).trim(),
+          (codeLine, at) => at >= position && codeLine.trim() === line.slice(1).trim(),
         );
         assert.ok(
           found >= 0,

@@ -166,8 +166,8 @@ function randomFields(random: SeededRandom, isZipped: boolean): Buffer[] {
 
 /** Joins the frames after up to three random changes. */
 export function mutate(frames: Buffer[], random: SeededRandom): Buffer {
-  const overwrite = (one: Buffer) => {
-    const changed = Buffer.from(one);
+  const overwrite = (original: Buffer) => {
+    const changed = Buffer.from(original);
     for (let count = random.between(1, 3); count > 0; count--) {
       changed[random.below(changed.length || 1)] = random.below(256);
     }
@@ -181,11 +181,14 @@ export function mutate(frames: Buffer[], random: SeededRandom): Buffer {
       randomBytes(random, random.below(40)),
     );
   /** What takes the place of one frame. */
-  const changes: ((one: Buffer) => Buffer[])[] = [
+  const changes: ((original: Buffer) => Buffer[])[] = [
     () => [],
-    (one) => [random.pick(frames), one],
-    (one) => [anyFrame(), one],
-    (one) => [one.subarray(0, random.between(0, one.length)), randomBytes(random, random.below(3))],
+    (original) => [random.pick(frames), original],
+    (original) => [anyFrame(), original],
+    (original) => [
+      original.subarray(0, random.between(0, original.length)),
+      randomBytes(random, random.below(3)),
+    ],
     overwrite,
     overwrite,
   ];

@@ -84,7 +84,7 @@ test('examples/service.ts shares flags and tenants, runs each tick once, and sto
 
   const tenantsOf = ({ stdout }: Running) =>
     stdout.split('serving the tenant').length - stdout.split('released the tenant').length;
-  await until('each has two tenants', () => replicas.every((one) => tenantsOf(one) === 2));
+  await until('each has two tenants', () => replicas.every((replica) => tenantsOf(replica) === 2));
 
   const runs = () =>
     replicas.flatMap(({ stdout }) => stdout.match(/"tick":"[^"]+","msg":"sent the report"/g) ?? []);

@@ -16,7 +16,11 @@ write is lost, or if the members differ. Then upgrades the library of a job. Nee
   --short   omits two runs: the one without a peer secret, and the one with TLS`;
 
 const [name, ...others] = process.argv.slice(2);
-if (name === undefined || name.startsWith('-') || others.some((one) => one !== '--short')) {
+if (
+  name === undefined ||
+  name.startsWith('-') ||
+  others.some((argument) => argument !== '--short')
+) {
   console.log(USAGE);
   process.exit(name === '--help' ? 0 : 2);
 }

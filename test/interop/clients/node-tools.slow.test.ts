@@ -158,8 +158,8 @@ for (const [name, ...args] of [['bun'], ['deno', 'run', '--allow-all']] as const
 test('members on Node.js, Bun and Deno form a cluster with a secret', async (t) => {
   const runtimes = [[process.execPath], [binary('bun')], [binary('deno'), 'run', '--allow-all']];
   const ports = [await freePort(), await freePort(), await freePort()].map(String);
-  const members = runtimes.map((runtime, place) =>
-    start(t, '.', ...runtime, 'replica.mjs', ports[place] as string, ...ports),
+  const members = runtimes.map((runtime, index) =>
+    start(t, '.', ...runtime, 'replica.mjs', ports[index] as string, ...ports),
   );
   await Promise.all(members.map((member) => member.said(/read 3 values/)));
 });

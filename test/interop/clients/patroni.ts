@@ -69,7 +69,9 @@ export class PatroniCluster {
   nodeWith(role: string, state: string): Promise<PatroniNode> {
     return eventually(async () => {
       const members = await Promise.any(this.nodes.map((node) => node.members()));
-      const member = members.find((one) => one.role === role && one.state === state);
+      const member = members.find(
+        (candidate) => candidate.role === role && candidate.state === state,
+      );
       const node = this.nodes.find(({ name }) => name === member?.name);
       return node ?? assert.fail(`no ${state} ${role} in ${JSON.stringify(members)}`);
     });

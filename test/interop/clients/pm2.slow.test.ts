@@ -65,7 +65,8 @@ test(
     assert.equal(events('closed').length, 2 * WORKERS);
 
     // The killed worker may have done a tick without recording it. Then `once` repeats it.
-    const isRepeated = (tick: string) => ticks().filter((one) => one === Number(tick)).length > 1;
+    const isRepeated = (tick: string) =>
+      ticks().filter((printed) => printed === Number(tick)).length > 1;
     const repeated = events('tick').filter(({ value }) => isRepeated(value));
     const bySurvivors = repeated.filter(({ pid }) => pid !== host.pid).map(({ value }) => value);
     assert.deepEqual(bySurvivors.sort(), [...new Set(repeated.map(({ value }) => value))].sort());

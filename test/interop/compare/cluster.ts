@@ -143,7 +143,7 @@ const join = step('join', fc.array(fc.oneof(put, range, inspect)), async (side, 
   await cluster.ready(); // the learner may ask any member for the list
   const learner = cluster.prepareMember(
     place,
-    members.map((one) => ({ ...one, peerURLs: [...one.peerURLs], clientURLs: [] })),
+    members.map((member) => ({ ...member, peerURLs: [...member.peerURLs], clientURLs: [] })),
   );
   learner.start();
   await learner.until(

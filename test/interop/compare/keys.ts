@@ -17,11 +17,11 @@ export function nearNow<T>(side: Side, value: T, name = ''): T {
     return Math.max(1, side.revision - 17 + value) as T;
   }
   if (typeof value !== 'object' || Buffer.isBuffer(value)) return value;
-  if (Array.isArray(value)) return value.map((one: unknown) => nearNow(side, one)) as T;
+  if (Array.isArray(value)) return value.map((element: unknown) => nearNow(side, element)) as T;
   const message = value as Json & { case?: string };
-  const fields = Object.entries(message).map(([field, one]) => [
+  const fields = Object.entries(message).map(([field, fieldValue]) => [
     field,
-    nearNow(side, one, message.case ?? field),
+    nearNow(side, fieldValue, message.case ?? field),
   ]);
   return Object.fromEntries(fields) as T;
 }

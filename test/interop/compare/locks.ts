@@ -22,7 +22,7 @@ function queueOf(...ends: Contender['end'][]) {
   const contender = fc.record({ lease, end: fc.constantFrom(...ends) });
   return fc.record({
     name,
-    contenders: fc.uniqueArray(contender, { selector: (one) => one.lease, minLength: 1 }),
+    contenders: fc.uniqueArray(contender, { selector: (entrant) => entrant.lease, minLength: 1 }),
   });
 }
 

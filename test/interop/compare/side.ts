@@ -132,14 +132,16 @@ export class Side {
   #textOf(value: unknown, name = ''): string {
     if (LOCAL.test(name)) return '*';
     if (Array.isArray(value)) {
-      const texts = value.filter((one) => one !== undefined).map((one) => this.#textOf(one));
+      const texts = value
+        .filter((element) => element !== undefined)
+        .map((element) => this.#textOf(element));
       return `[${(UNORDERED.test(name) ? texts.sort() : texts).join(', ')}]`;
     }
     if (typeof value === 'object' && value !== null) {
       const fields = Object.entries(value).filter(([field]) => !IGNORED.test(field));
       const texts = fields.map(
-        ([field, one]) =>
-          `${field}: ${isLocalIn(value as Json, field) ? '*' : this.#textOf(one, field)}`,
+        ([field, fieldValue]) =>
+          `${field}: ${isLocalIn(value as Json, field) ? '*' : this.#textOf(fieldValue, field)}`,
       );
       return `{${texts.sort().join(', ')}}`;
     }

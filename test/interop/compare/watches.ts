@@ -49,7 +49,7 @@ class Watches {
       // etcd also waits until the client has cancelled compacted watches
       // (docs/reference/differences-from-etcd.md).
       for (const response of received.filter(
-        (one) => one['compact_revision'] && !this.#compacted.has(one),
+        (reply) => reply['compact_revision'] && !this.#compacted.has(reply),
       )) {
         this.#compacted.add(response);
         this.cancel(BigInt((response['watch_id'] ?? '0') as string));
@@ -67,7 +67,7 @@ class Watches {
    */
   close(): void {
     const byWatch: Record<string, unknown[]> = {};
-    for (const response of this.#call.received.filter((one) => !isProgress(one))) {
+    for (const response of this.#call.received.filter((reply) => !isProgress(reply))) {
       const log = (byWatch[(response['watch_id'] ?? '0') as string] ??= []);
       const events = (response['events'] ?? []) as { kv: Json }[];
       if (events.length === 0) log.push(response);

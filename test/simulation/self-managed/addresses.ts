@@ -59,7 +59,7 @@ export class Addresses {
   }
 
   unlist({ url }: Replica): void {
-    const listing = this.#listings.findLast((one) => one.url === url);
+    const listing = this.#listings.findLast((candidate) => candidate.url === url);
     if (listing) listing.untilMs = Math.min(listing.untilMs, this.world.scheduler.nowMs);
   }
 

@@ -133,7 +133,9 @@ export class BootstrappedCluster {
    * configuration and of every later one that a running member has.
    */
   hasMajority(...lost: Replica[]): boolean {
-    const remaining = this.remaining.filter((one) => !one.isDamaged && !lost.includes(one.replica));
+    const remaining = this.remaining.filter(
+      (survivor) => !survivor.isDamaged && !lost.includes(survivor.replica),
+    );
     const committedIndex = this.invariants.committedChanges.at(-1)?.index ?? 0;
     const later = remaining
       .flatMap(({ member }) => (member ? raftOf(member).log : []))

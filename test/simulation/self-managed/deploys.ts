@@ -30,7 +30,7 @@ export const DEPLOYS = {
     await restartInTurn(world, random);
   },
   async 'restart of all'({ wanted, profile }, random) {
-    if (!profile.isTemporary) await Promise.all(wanted.map((one) => restart(one, random)));
+    if (!profile.isTemporary) await Promise.all(wanted.map((replica) => restart(replica, random)));
   },
   async 'replacement with a spare'(world, random) {
     for (const replica of random.shuffle(world.wanted)) {

@@ -65,7 +65,7 @@ export const FAULTS = {
   'absent and half-failed replica'(strike) {
     const { world, random } = strike;
     const [absent, halfFailed] = random.shuffle(
-      world.replicas.filter((one) => one !== world.leader),
+      world.replicas.filter((replica) => replica !== world.leader),
     );
     if (!absent || !halfFailed) return;
     strike.holdMs = 8 * world.profile.raft.electionTimeoutMs;

@@ -75,7 +75,8 @@ export class Ledger {
         peerURLs.some((url) => addresses.at(url)?.environment === environment),
       );
     const isOriginalUp = replicas.some(
-      (one) => one.environment === 'production' && one.serving?.memberId === member.memberId,
+      (replica) =>
+        replica.environment === 'production' && replica.serving?.memberId === member.memberId,
     );
     if (hasAdded && !isOriginalUp) this.#unguarded.add(environment);
   }
@@ -83,7 +84,7 @@ export class Ledger {
   /** Whether a member has acknowledged a write in production since the last mistake. */
   hasServed(member: Member): boolean {
     return this.#acknowledged().some(
-      (one) => one.by === member && one.environment === 'production',
+      (write) => write.by === member && write.environment === 'production',
     );
   }
 
@@ -117,7 +118,10 @@ export class Ledger {
     const foreign = keys
       .map((key) => this.#writes.get(key)!)
       .find((write) => write.environment !== environment && write.sentMs > clonedMs);
-    if (foreign && [environment, foreign.environment].some((one) => this.#unguarded.has(one))) {
+    if (
+      foreign &&
+      [environment, foreign.environment].some((involved) => this.#unguarded.has(involved))
+    ) {
       this.world.accept('a clone has reached production after adding members');
       throw new MixedEnvironments();
     }
@@ -147,19 +151,19 @@ export class Ledger {
       Promise.all(world.replicas.map((replica) => this.#readIfHealthy(replica))),
     );
     const healthy = answers.flat();
-    for (const one of healthy) {
-      const { name, environment } = one.replica;
+    for (const answer of healthy) {
+      const { name, environment } = answer.replica;
       const other = healthy.find(
         ({ replica, keys }) =>
-          replica.environment === environment && keys.join() !== one.keys.join(),
+          replica.environment === environment && keys.join() !== answer.keys.join(),
       );
       const text = `${name} and ${other?.replica.name} differ, and both report health`;
       assertInvariant(other === undefined, 'health', text);
       // A repair may lose the writes of the cluster that it replaces.
-      const { ancestors } = one.member.identity.timeline;
+      const { ancestors } = answer.member.identity.timeline;
       const missing = acknowledged
         .filter((write) => write.environment === environment && !write.isSuperseded)
-        .filter(({ key }) => !one.keys.includes(key));
+        .filter(({ key }) => !answer.keys.includes(key));
       for (const write of missing) {
         if (ancestors.includes(write.by!.identity.timeline.id)) {
           world.accept('a repair has set writes aside');

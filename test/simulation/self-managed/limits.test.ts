@@ -92,7 +92,7 @@ test('a clone of the only voter may serve until that voter has restarted', async
 test('a rolled-back majority may serve until one of its members elects the third', async () => {
   const limits = await limitsOf('rollback', {}, async (world, ledger) => {
     const [outvoted, fickle, third] = world.replicas as [Replica, Replica, Replica];
-    const images = new Map([outvoted, fickle].map((one) => [one, one.volume.image()]));
+    const images = new Map([outvoted, fickle].map((replica) => [replica, replica.volume.image()]));
     // Only the third member will remember this incarnation.
     outvoted.crash();
     outvoted.launch();

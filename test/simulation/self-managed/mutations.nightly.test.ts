@@ -96,7 +96,11 @@ const mutations: readonly Mutation[] = [
     profile: { zones: ['a', 'b', 'c'], deploys: ['blue and green'], replicas: 5, faultsMs: 1_500 },
     mutate(member) {
       const kv = Member.inspect(member).context.kv();
-      override(kv, 'members', (original) => () => original().map((one) => ({ ...one, zone: '' })));
+      override(
+        kv,
+        'members',
+        (original) => () => original().map((listed) => ({ ...listed, zone: '' })),
+      );
     },
   },
   {

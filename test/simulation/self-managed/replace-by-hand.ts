@@ -42,13 +42,17 @@ function nextChange(
     } else if (name !== '') {
       return { kind: 'remove', id };
     } else {
-      const listed = members.map((one) => ({ ...one, name: replicaOf(one).name }));
+      const listed = members.map((listedMember) => ({
+        ...listedMember,
+        name: replicaOf(listedMember).name,
+      }));
       replica.startAsAdded(listed);
       return null;
     }
   }
   const ended = replicas.find(
-    (replica) => replica.status === 'down' && !members.some((one) => replicaOf(one) === replica),
+    (replica) =>
+      replica.status === 'down' && !members.some((member) => replicaOf(member) === replica),
   );
   if (ended === undefined) return null;
   ended.isHeldDown = true;

@@ -70,7 +70,8 @@ export async function runRepairSeed(options: WorldOptions): Promise<void> {
   world.heal();
   world.launch();
   const isJoined = ({ isReady, process }: Replica) => isReady && process?.cluster === latest();
-  const hasCopy = () => latest().remaining.some((one) => one.disk.lastIndex && !one.isDamaged);
+  const hasCopy = () =>
+    latest().remaining.some((survivor) => survivor.disk.lastIndex && !survivor.isDamaged);
   const isComplete = () =>
     latest().hasMajority() &&
     (!profile.isStatic || latest().configuration.voters.length === replicas.length);

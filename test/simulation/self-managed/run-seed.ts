@@ -159,10 +159,13 @@ function flawOfVoters(world: World, { configuration }: BootstrappedCluster): str
     return `${running.length} of ${voters.length} voters are running, but the target is ${wanted}`;
   }
   // Without a zone, a replica has a host of its own.
-  const votersWith = (one: Replica): number =>
-    running.filter((voter) => voter === one || (voter.zone !== '' && voter.zone === one.zone))
-      .length;
+  const votersWith = (candidate: Replica): number =>
+    running.filter(
+      (voter) => voter === candidate || (voter.zone !== '' && voter.zone === candidate.zone),
+    ).length;
   const most = Math.max(...running.map(votersWith));
-  const better = replicas.find((one) => !running.includes(one) && votersWith(one) + 1 < most);
+  const better = replicas.find(
+    (candidate) => !running.includes(candidate) && votersWith(candidate) + 1 < most,
+  );
   return better ? `a zone has ${most} voters, and ${better.name} has no vote` : null;
 }

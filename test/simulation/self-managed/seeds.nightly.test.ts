@@ -62,7 +62,7 @@ test('without zones, a recovery may not take as long as the wait for a zone', as
 
 test('a recovery may take as long as the leader waits for a voter in the right zone', async () => {
   const world = new World({ seed: 1, profile: calm });
-  for (const [place, replica] of world.add(4).entries()) replica.zone = 'cabb'.charAt(place);
+  for (const [index, replica] of world.add(4).entries()) replica.zone = 'cabb'.charAt(index);
   assert.ok(await recovers(world));
   world.delete(world.replicas[0]!);
   assert.ok(await recovers(world));

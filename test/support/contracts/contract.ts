@@ -49,7 +49,7 @@ export function contract(kind: string, open: () => Promise<Fixture>, skip: strin
       };
       await suite.test(title, { timeout: 60_000 }, async () => void (await run(play(scene))));
       // Tests can end with locks that they have not released.
-      await run(Promise.all(joined.map((one) => one.close({ force: true }))));
+      await run(Promise.all(joined.map((participant) => participant.close({ force: true }))));
       raw.close();
     }
   });

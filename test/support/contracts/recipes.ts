@@ -93,7 +93,9 @@ export const RECIPES: Cases = {
 
   async 'once runs its work on one of several clients'({ join, name }) {
     let runs = 0;
-    await Promise.all([join(), join(), join(), join()].map((one) => one.once(name, () => runs++)));
+    await Promise.all(
+      [join(), join(), join(), join()].map((coordinator) => coordinator.once(name, () => runs++)),
+    );
     assert.equal(runs, 1);
   },
 

@@ -18,7 +18,7 @@ export interface Decoded {
 export type MessageType = protobuf.Type;
 
 function sentValue(field: protobuf.Field, value: FieldValue): unknown {
-  if (Array.isArray(value)) return value.map((one: FieldValue) => sentValue(field, one));
+  if (Array.isArray(value)) return value.map((element: FieldValue) => sentValue(field, element));
   if (field.resolvedType instanceof protobuf.Type) {
     return sentFields(field.resolvedType, value as Fields);
   }

@@ -18,11 +18,11 @@ for (const bootstrap of ['join', 'static'] as const) {
     const connects = (count: number) =>
       observer.until('connects', () => observer.log.split('peer is reachable').length > count);
     await connects(2);
-    for (const [place, member] of others.entries()) {
+    for (const [index, member] of others.entries()) {
       await member.terminate();
       member.start();
       await cluster.memberReady(member);
-      await connects(3 + place);
+      await connects(3 + index);
     }
     assert.doesNotMatch(
       observer.log.replace(/^[^]*?(?=^.*peer is unreachable)/m, ''),
@@ -46,8 +46,8 @@ for (const bootstrap of ['join', 'static'] as const) {
         await cluster.destroy();
       });
       if (disk === null) return t.skip('file systems may not be mounted here');
-      for (const one of cluster.members) one.start();
-      for (const one of cluster.members) await one.logs(/ready to serve client requests/);
+      for (const peer of cluster.members) peer.start();
+      for (const peer of cluster.members) await peer.logs(/ready to serve client requests/);
       await member.terminate();
       const aside = join(member.dataDir, 'set-aside');
       mkdirSync(join(aside, 'kv-0'), { recursive: true });

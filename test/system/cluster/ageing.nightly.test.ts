@@ -50,15 +50,15 @@ async function ageingCluster(t: TestContext, title: string) {
     });
   const startAll = (peerScheme: string, flagsOf: (name: string) => string[]) => {
     const peerUrl = ({ peer }: { peer: number }) => `${peerScheme}://127.0.0.1:${peer}`;
-    const started = places.map((one) => {
+    const started = places.map((reserved) => {
       const args = [
-        ...one.args,
+        ...reserved.args,
         '--election-timeout=3000',
-        `--listen-client-urls=https://127.0.0.1:${one.client}`,
-        `--listen-peer-urls=${peerUrl(one)}`,
+        `--listen-client-urls=https://127.0.0.1:${reserved.client}`,
+        `--listen-peer-urls=${peerUrl(reserved)}`,
         `--join=${places.map(peerUrl).join()}`,
       ];
-      return serving({ args }, flagsOf(one.name), environment);
+      return serving({ args }, flagsOf(reserved.name), environment);
     });
     return Promise.all(started);
   };

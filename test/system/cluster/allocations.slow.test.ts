@@ -64,8 +64,8 @@ async function assertRatio(
   assert.ok(ratio < limit, `${ratio} bytes per byte`);
 }
 
-const times = <T>(count: number, make: (place: number) => T) =>
-  Array.from({ length: count }, (_, place) => make(place));
+const times = <T>(count: number, make: (index: number) => T) =>
+  Array.from({ length: count }, (_, index) => make(index));
 const sum = (numbers: number[]) => numbers.reduce((a, b) => a + b, 0);
 
 test('allocates little for each byte that it sends', options, async (t) => {
@@ -85,7 +85,7 @@ test('allocates little for each byte that it sends', options, async (t) => {
       t.after(() => open.forEach((connection) => connection.close()));
       const value = Buffer.alloc(valueBytes);
       const put = (key: string) => call(open[0]!, methods.put, { key, value });
-      await Promise.all(times(keys, (place) => put(`${keys}/${place}`)));
+      await Promise.all(times(keys, (index) => put(`${keys}/${index}`)));
       const request = encode(methods.range.request, { key: `${keys}/`, range_end: `${keys}0` });
       await assertRatio(t, member, limit, async () => {
         // The member finds all requests at once, and answers many in the same turn.
@@ -147,7 +147,7 @@ test('each member allocates little for each byte of a large put', options, async
     for (let count = 0; count < puts; count++) await follower.call(methods.put, fields);
     await cluster.ready();
     const after = await Promise.all(cluster.members.map(allocatedBytes));
-    const ratios = after.map((bytes, place) => (bytes - before[place]!) / (puts * valueBytes));
+    const ratios = after.map((bytes, index) => (bytes - before[index]!) / (puts * valueBytes));
     const text = `${valueBytes} bytes: ${ratios.map((ratio) => ratio.toFixed(2)).join(', ')}`;
     t.diagnostic(text);
     assert.ok(Math.max(...ratios) < limit, text);

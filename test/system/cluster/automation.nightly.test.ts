@@ -132,7 +132,7 @@ scenario(
   [],
   async (replicas) => {
     const all = await replicas.create(6);
-    all.forEach((replica, place) => (replica.peerHost = `127.0.0.${1 + (place >> 1)}`));
+    all.forEach((replica, index) => (replica.peerHost = `127.0.0.${1 + (index >> 1)}`));
     await replicas.run(all);
 
     const [first, second, third] = [all.slice(0, 2), all.slice(2, 4), all.slice(4)];

@@ -187,7 +187,7 @@ test(
         etcdctl(cluster, 'get', 'key 1', `--rev=${COMPACTED - 1n}`),
         /has been compacted/,
       );
-      for (const one of [cluster, theirs]) await etcdctl(one, 'put', 'written by', program);
+      for (const target of [cluster, theirs]) await etcdctl(target, 'put', 'written by', program);
     }
     await assertMembersEqual(cluster);
   },

@@ -35,7 +35,7 @@ function copyOf(
     '--listen-client-urls': `http://127.0.0.1:${client}`,
     ...(peer === 0 ? {} : { '--listen-peer-urls': `http://127.0.0.1:${peer}` }),
   };
-  const args = member.args.map((arg, place) => replaced[member.args[place - 1] ?? ''] ?? arg);
+  const args = member.args.map((arg, index) => replaced[member.args[index - 1] ?? ''] ?? arg);
   return new MemberProcess('copy', client, dataDir, 'raftkv', args);
 }
 

@@ -64,7 +64,7 @@ async function alter(member: MemberProcess, key: string): Promise<void> {
         kv.lease,
       );
       const value = encodeChunk(
-        changes.map((one) => (one === change ? { ...one, kv: record } : one)),
+        changes.map((other) => (other === change ? { ...other, kv: record } : other)),
       );
       await store.write(
         [null, value].map((next) => ({ table: 'revision', key: name, value: next })),

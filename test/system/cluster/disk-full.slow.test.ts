@@ -37,7 +37,7 @@ function onSmallDisk(
       await cluster.destroy();
     });
     if (disk === null) return t.skip('file systems may not be mounted here');
-    for (const one of cluster.members) one.start();
+    for (const peer of cluster.members) peer.start();
     await cluster.ready();
     await run(cluster, disk, member);
   });
@@ -127,7 +127,8 @@ onSmallDisk(
     // The member may have noticed first, and rejected all.
     if (
       !outcomes.every(
-        (one) => one.status === 'rejected' && (one.reason as Error).message === NO_SPACE,
+        (outcome) =>
+          outcome.status === 'rejected' && (outcome.reason as Error).message === NO_SPACE,
       )
     ) {
       assert.equal(await member.ended(), 1);

@@ -63,7 +63,7 @@ before(async () => {
   workloads = [
     writers.reads(),
     writers.puts(client),
-    ...[client, rival].flatMap((one) => [locks(one, lock), terms(one, office)]),
+    ...[client, rival].flatMap((contender) => [locks(contender, lock), terms(contender, office)]),
     ...['npm etcd3', 'another npm etcd3'].map((name) => transactions(npm, name)),
   ];
   await watchWriters();
@@ -284,9 +284,9 @@ test(
   options,
   async () => {
     for (const queue of queues) {
-      for (const [place, { key, command }] of queue.entries()) {
+      for (const [index, { key, command }] of queue.entries()) {
         await until(`${key} is printed`, () => command.stdout.includes(key));
-        for (const waiting of queue.slice(place + 1)) {
+        for (const waiting of queue.slice(index + 1)) {
           assert.ok(!waiting.command.stdout.includes(waiting.key));
         }
         command.signal('SIGINT');

@@ -198,7 +198,7 @@ export class Cluster {
 
   /** Called after the member was removed. `ready`, `leader` and others ignore it from now on. */
   forget(member: MemberProcess): void {
-    this.members = this.members.filter((one) => one !== member);
+    this.members = this.members.filter((other) => other !== member);
   }
 
   get endpoints(): string[] {
@@ -206,7 +206,7 @@ export class Cluster {
   }
 
   member(name: string): MemberProcess {
-    return this.members.find((one) => one.name === name) ?? assert.fail(`no member ${name}`);
+    return this.members.find((member) => member.name === name) ?? assert.fail(`no member ${name}`);
   }
 
   /** Resolves when each running member answers a linearizable read. */

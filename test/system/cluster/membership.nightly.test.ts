@@ -135,7 +135,9 @@ test(
       const leader = await cluster.leader();
       await shrink(
         leader,
-        left % 2 === 0 ? leader : (cluster.members.find((one) => one !== leader) as MemberProcess),
+        left % 2 === 0
+          ? leader
+          : (cluster.members.find((other) => other !== leader) as MemberProcess),
       );
       await writers.progress(50);
     }
@@ -272,7 +274,7 @@ test(
     cluster = await Cluster.start({ program: 'raftkv', members: 3 });
     const [member] = cluster.members as [MemberProcess];
     await callOnce(member.clientPort, methods.put, { key: 'a', value: 'b' });
-    await Promise.all(cluster.members.map((one) => one.terminate()));
+    await Promise.all(cluster.members.map((peer) => peer.terminate()));
     member.start();
     assert.equal((await firstReply(member, methods.status, {}))['leader'] ?? 0n, 0n);
     await untilStored(member, 'a', 'b');

@@ -38,8 +38,8 @@ test(
     const fill = (from: number) =>
       errorOf(
         call(methods.txn, {
-          success: Array.from({ length: KEYS_PER_TXN }, (_, place) => ({
-            request_put: { key: `key${from + place}`, value: 'v' },
+          success: Array.from({ length: KEYS_PER_TXN }, (_, index) => ({
+            request_put: { key: `key${from + index}`, value: 'v' },
           })),
         }),
       );

@@ -66,8 +66,8 @@ test('passwords and their hashes are set as in etcd', options, async (t) => {
   const accepted = async (name: string): Promise<string[]> => {
     const passwords = ['', 'old', 'new', 'pässword'];
     const outcomes = await Promise.all(passwords.map((password) => logIn(admin, password, name)));
-    for (const one of outcomes) assert.ok([FAILED, NO_PASSWORD, 'ok'].includes(one), one);
-    return passwords.filter((_password, place) => outcomes[place] === 'ok');
+    for (const result of outcomes) assert.ok([FAILED, NO_PASSWORD, 'ok'].includes(result), result);
+    return passwords.filter((_password, index) => outcomes[index] === 'ok');
   };
   const hashed = (hash: string) => ({ hashedPassword: b64(hash) });
   const old = { password: 'old' };
@@ -94,8 +94,8 @@ test('passwords and their hashes are set as in etcd', options, async (t) => {
     [{}, null, 'ok', ['']],
     [hashed(HASH), null, 'ok', ['']],
   ];
-  for (const [place, [added, changed, expected, passwords]] of cases.entries()) {
-    const name = `user-${place}`;
+  for (const [index, [added, changed, expected, passwords]] of cases.entries()) {
+    const name = `user-${index}`;
     let last = await outcome(admin, auth.userAdd, { name, ...added }, token);
     if (changed) last = await outcome(admin, auth.userChangePassword, { name, ...changed }, token);
     assert.deepEqual([last, await accepted(name)], [expected, passwords], name);
@@ -149,8 +149,8 @@ test('400 logins do not wait for the guesses of another connection', options, as
   for (const guess of guesses) void guess.then(() => failed++);
   assert.equal(await guesses[0], FAILED);
   const connections = [admin, ...(await Promise.all(Array.from({ length: 9 }, open)))];
-  const logins = connections.flatMap((one) =>
-    Array.from({ length: 40 }, () => logIn(one, 'right')),
+  const logins = connections.flatMap((connection) =>
+    Array.from({ length: 40 }, () => logIn(connection, 'right')),
   );
   assert.deepEqual(new Set(await Promise.all(logins)), new Set(['ok']));
   assert.ok(failed < 100, `${failed} guesses came first`);

@@ -91,7 +91,7 @@ class Attacker {
   }
 }
 
-const oddNumbers = (count: number) => Array.from({ length: count }, (_, place) => 1 + 2 * place);
+const oddNumbers = (count: number) => Array.from({ length: count }, (_, index) => 1 + 2 * index);
 const LARGE_KEYS = { key: 'large', range_end: 'largf' };
 const readLarge = (stream: number) =>
   callOf(stream, methods.range.path, encode(methods.range.request, LARGE_KEYS));

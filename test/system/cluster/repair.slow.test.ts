@@ -138,7 +138,7 @@ test(
       commandAt(best, 'repair --user=root:secret', 'no\n'),
     ]);
     const reasons = [/use --user/, /permission denied/, /authentication failed/, /use --yes/];
-    reasons.forEach((reason, place) => assert.match(refusals[place]?.stderr ?? '', reason));
+    reasons.forEach((reason, index) => assert.match(refusals[index]?.stderr ?? '', reason));
     assert.ok(refusals.every(({ code }) => code !== 0));
 
     const { code, stdout, stderr } = await commandAt(lagging, 'repair --user=root:secret', 'yes\n');
@@ -174,7 +174,7 @@ scenario(
     assert.ok((await put(repaired, 'new/1')) > formerRevision + 1_000_000n);
 
     for (const voter of voters) voter.resume();
-    for (const replica of replicas.all.filter((one) => one !== repaired)) {
+    for (const replica of replicas.all.filter((other) => other !== repaired)) {
       await replica.logs(/moved the data aside/);
       await replica.ready();
       assert.equal((await replica.status()).clusterId, clusterId);

@@ -109,15 +109,15 @@ const endpoints = (): string[] =>
 
 async function replaceAll(): Promise<void> {
   const list = (await raftkv(['member', 'list', `--endpoints=${endpoints().join()}`])).stdout;
-  for (const [place, old] of cluster.members.entries()) {
+  for (const [index, old] of cluster.members.entries()) {
     // The first one is paused and does not know that it was removed. The others are killed.
-    if (place === 0) old.pause();
+    if (index === 0) old.pause();
     else await old.kill();
     serving.delete(old.name);
     const id = new RegExp(`^([0-9a-f]+), started, ${old.name},`, 'm').exec(list)?.[1] ?? '';
-    const member = await replace(id, `n${place + 1}`);
+    const member = await replace(id, `n${index + 1}`);
     serving.set(member.name, member);
-    if (place > 0) continue;
+    if (index > 0) continue;
     old.resume();
     await old.ended();
     assert.match(old.log, /MEMBER_REMOVED/);

@@ -111,7 +111,7 @@ export class Replicas {
   /** Stops replicas permanently, all at the same time. */
   async remove(replicas: readonly Replica[]): Promise<void> {
     const endings = await Promise.all(replicas.map((replica) => replica.terminate()));
-    replicas.forEach(({ log }, place) => assert.equal(endings[place], 0, log));
+    replicas.forEach(({ log }, index) => assert.equal(endings[index], 0, log));
     this.all = this.all.filter((replica) => !replicas.includes(replica));
   }
 
@@ -123,7 +123,7 @@ export class Replicas {
   async voters(asked: Replica): Promise<Replica[]> {
     const members = await listMembers(asked);
     return this.all.filter(({ name }) =>
-      members.some((one) => one.name === name && !one.isLearner),
+      members.some((member) => member.name === name && !member.isLearner),
     );
   }
 
@@ -134,8 +134,8 @@ export class Replicas {
       const ids = await Promise.all(this.all.map(async (replica) => (await replica.status()).id));
       const members = await listMembers(asked);
       const voters = members.filter(({ isLearner }) => !isLearner);
-      const isAt = ({ peerUrl }: Replica, place: number) =>
-        members.some(({ ID, peerURLs }) => ID === ids[place] && peerURLs[0] === peerUrl);
+      const isAt = ({ peerUrl }: Replica, index: number) =>
+        members.some(({ ID, peerURLs }) => ID === ids[index] && peerURLs[0] === peerUrl);
       return (
         voters.length === count &&
         voters.every(({ ID }) => ids.includes(ID)) &&

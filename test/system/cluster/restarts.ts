@@ -101,7 +101,7 @@ export async function assertInvisibleRestarts(t: TestContext, restarts: number) 
   });
   t.after(() => cluster.destroy());
   await enableAuth(await cluster.leader());
-  const endpoints = await Promise.all(cluster.members.map((one) => distantEndpoint(t, one)));
+  const endpoints = await Promise.all(cluster.members.map((member) => distantEndpoint(t, member)));
   const balancer = await loadBalancer(endpoints);
   t.after(() => balancer.close());
   const go = isShort ? null : await startGo(cluster, 'restarts', endpoints);
@@ -110,7 +110,7 @@ export async function assertInvisibleRestarts(t: TestContext, restarts: number) 
 
   for (let count = 0; count < restarts; count++) {
     const leader = await cluster.leaderByMetrics();
-    const followers = cluster.members.filter((one) => one !== leader);
+    const followers = cluster.members.filter((other) => other !== leader);
     const member = [leader, followers[0], leader, followers[1]][count % 4] as MemberProcess;
     const passes = (path: string) =>
       member.until(`passes ${path}`, async () => (await member.probe(path)).status === 200);
@@ -132,7 +132,7 @@ export async function assertInvisibleRestarts(t: TestContext, restarts: number) 
   }
   assert.deepEqual(
     Object.entries(reports).flatMap(([name, { failures }]) =>
-      failures.map((one) => `${name}: ${one}`),
+      failures.map((failure) => `${name}: ${failure}`),
     ),
     [],
   );

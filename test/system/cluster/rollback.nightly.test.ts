@@ -59,7 +59,9 @@ async function cloneReplicas(t: TestContext, original: Replicas, count: number) 
   const copy = await Replicas.prepare(t, FLAGS);
   cpSync(join(original.directory, 'secret'), join(copy.directory, 'secret'));
   const clones = (await copy.create(count)) as Three;
-  original.all.slice(0, count).forEach((one, place) => copyDisk(one, clones[place]?.dataDir));
+  original.all
+    .slice(0, count)
+    .forEach((replica, index) => copyDisk(replica, clones[index]?.dataDir));
   return [copy, clones] as const;
 }
 

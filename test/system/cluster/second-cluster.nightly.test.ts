@@ -123,9 +123,9 @@ scenario('copies of all machines displace no running member', [], async (replica
   await put(originals[0] as Replica, 'key');
   // Nothing is written from here on, so the copies have complete logs and can win an election.
   const copies = await replicas.create(3);
-  for (const [place, original] of originals.entries()) {
+  for (const [index, original] of originals.entries()) {
     original.pause();
-    cpSync(original.dataDir, (copies[place] as Replica).dataDir, { recursive: true });
+    cpSync(original.dataDir, (copies[index] as Replica).dataDir, { recursive: true });
     original.resume();
   }
 

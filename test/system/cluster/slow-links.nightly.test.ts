@@ -36,7 +36,7 @@ async function clusterOverLinks(t: TestContext) {
     electionTimeoutMs: ELECTION_TIMEOUT_MS,
     argsOf: ({ name, peer }) => {
       (links.get(name) as Link).target = peer;
-      const initialCluster = NAMES.map((one) => `${one}=${urlOf(one)}`).join();
+      const initialCluster = NAMES.map((memberName) => `${memberName}=${urlOf(memberName)}`).join();
       return ['--initial-advertise-peer-urls', urlOf(name), '--initial-cluster', initialCluster];
     },
   });

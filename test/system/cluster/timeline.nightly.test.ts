@@ -19,7 +19,8 @@ async function prepare(t: TestContext, members = 3): Promise<Cluster> {
 
 const flagOf = ({ args }: MemberProcess, flag: string) => args[args.indexOf(flag) + 1] as string;
 const endpointOf = ({ clientPort }: MemberProcess) => `--endpoints=127.0.0.1:${clientPort}`;
-const kill = (members: readonly MemberProcess[]) => Promise.all(members.map((one) => one.kill()));
+const kill = (members: readonly MemberProcess[]) =>
+  Promise.all(members.map((member) => member.kill()));
 
 function wipe(members: readonly MemberProcess[]): void {
   for (const { dataDir } of members) rmSync(dataDir, { recursive: true, force: true });
@@ -30,8 +31,8 @@ async function start(members: readonly MemberProcess[], args: readonly string[] 
   const readyCount = ({ log }: MemberProcess) => log.split('ready to serve').length;
   const counts = members.map(readyCount);
   for (const member of members) member.start(args);
-  for (const [place, member] of members.entries()) {
-    await member.until('is ready', () => readyCount(member) > (counts[place] as number));
+  for (const [index, member] of members.entries()) {
+    await member.until('is ready', () => readyCount(member) > (counts[index] as number));
   }
 }
 

@@ -55,8 +55,8 @@ function peerUrlsOf({ name, args }: MemberProcess): [string, string] {
 
 function start(member: MemberProcess, ...more: readonly string[]): void {
   const { name, clientPort } = member;
-  const initialCluster = cluster.members.flatMap((one) =>
-    peerUrlsOf(one).map((url) => `${one.name}=${url}`),
+  const initialCluster = cluster.members.flatMap((listed) =>
+    peerUrlsOf(listed).map((url) => `${listed.name}=${url}`),
   );
   const clientUrls = [
     `https://127.0.0.1:${clientPort}`,

@@ -22,7 +22,9 @@ function stepsOf(page: string): { command: string; output: string }[] {
 
 test('the commands of the tutorial print what it shows', options, async (t) => {
   const port = await freeBasePort();
-  const endpoints = [port, port + 10, port + 20].map((one) => `127.0.0.1:${one}`).join();
+  const endpoints = [port, port + 10, port + 20]
+    .map((clientPort) => `127.0.0.1:${clientPort}`)
+    .join();
   const page = readFileSync(join(root, 'docs/tutorial.md'), 'utf8');
   const [install, start, setEndpoints, ...steps] = stepsOf(page);
   assert.equal(install?.command, 'npm ci');

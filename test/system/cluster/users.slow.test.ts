@@ -69,7 +69,7 @@ before(async () => {
   const args = ['--audit-log-level=all', '--bcrypt-cost=4'];
   const logOf = (name: string) => join(cluster.directory, `audit-${name}.log`);
   cluster = await Cluster.prepare({ program: 'raftkv', members: 3 });
-  for (const one of cluster.members) one.start([...args, '--audit-log', logOf(one.name)]);
+  for (const peer of cluster.members) peer.start([...args, '--audit-log', logOf(peer.name)]);
   await cluster.ready();
   [member] = cluster.members as [MemberProcess];
   auditLog = logOf(member.name);

@@ -25,11 +25,11 @@ const write = (name: string, text: string) => writeFileSync(join(folder, name), 
 // A cluster that you run from the same file keeps its ports and its image. The network of the host
 // lets npm reach its registry in the same way as outside of Docker.
 const services = MEMBERS.map(
-  (member, place) => `
+  (member, index) => `
   ${member}:
     image: ${NAME}
-    ports: !override ['127.0.0.1:${ports[place]}:2379']
-    ${place === 0 ? 'build: { network: host }' : ''}`,
+    ports: !override ['127.0.0.1:${ports[index]}:2379']
+    ${index === 0 ? 'build: { network: host }' : ''}`,
 );
 write('override.yml', `services:${services.join('')}\n`);
 write('.env', '');

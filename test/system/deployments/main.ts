@@ -56,5 +56,5 @@ function runSuite(name: string): string {
 
 const chosen = positionals.length > 0 ? positionals : SUITES;
 const results = chosen.map(runSuite);
-chosen.forEach((name, place) => console.log(`${name}: ${results[place]}`));
+chosen.forEach((name, index) => console.log(`${name}: ${results[index]}`));
 process.exitCode = results.includes('passed') && !results.includes('FAILED') ? 0 : 1;

@@ -87,7 +87,7 @@ export class Release {
     voters = Math.min(replicas, 3),
     mayHaveFailed = /^$/,
   ): Promise<Members> {
-    const names = Array.from({ length: replicas }, (_, place) => `${this.name}-${place}`);
+    const names = Array.from({ length: replicas }, (_, index) => `${this.name}-${index}`);
     await this.run(`kubectl rollout status deployment/${this.name}-updater --timeout=5m`);
     const members = await eventually(async () => {
       // One updater, and the members.

@@ -62,13 +62,13 @@ scenario('a cluster is restored from S3 after it has lost all disks', flags, asy
   const [first] = all;
   const prunings = (...some: Replica[]) => logged(some, 'removed old backups').length;
   // Enough for an upload in several parts.
-  const keys = Array.from({ length: 20 }, (_, place) => `key ${10 + place}`);
+  const keys = Array.from({ length: 20 }, (_, index) => `key ${10 + index}`);
   for (const key of keys) await put(first, key, 'v'.repeat(MIB));
   await first.until('prunes', () => prunings(...all) > 0);
 
   // Another member takes over when the one that writes the backups is gone.
-  const writer = all.find((one) => prunings(one) > 0) as Replica;
-  const others = all.filter((one) => one !== writer) as [Replica, Replica];
+  const writer = all.find((replica) => prunings(replica) > 0) as Replica;
+  const others = all.filter((replica) => replica !== writer) as [Replica, Replica];
   await loseVolume(writer);
   await untilBackedUp(others, await eventually(() => put(others[0], 'last')));
   await store.kill();

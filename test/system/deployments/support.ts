@@ -51,7 +51,7 @@ export function leaderOf(members: Members): string {
 
 /** Asserts that exactly the members with these names have a new id. */
 export function assertReplaced(earlier: Members, now: Members, ...names: string[]): void {
-  const replaced = now.filter(({ id }) => !earlier.some((one) => one.id === id));
+  const replaced = now.filter(({ id }) => !earlier.some((previous) => previous.id === id));
   assert.deepEqual(
     replaced.map(({ member }) => member),
     names,

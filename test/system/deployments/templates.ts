@@ -154,7 +154,7 @@ test('the NetworkPolicy admits members, chosen clients, and the updater', async 
   const admitted = async (port: number, values = '{}') => {
     const { find } = await parts(`--set-json 'networkPolicy=${values}'`);
     return find('NetworkPolicy')
-      .spec?.ingress?.filter(({ ports }) => ports.some((one) => one.port === port))
+      .spec?.ingress?.filter(({ ports }) => ports.some((allowed) => allowed.port === port))
       .flatMap(({ from }) => (from?.length ? from : 'everybody'));
   };
   assert.deepEqual(await admitted(2380, '{"allowExternal":true}'), [members]);

@@ -18,7 +18,7 @@ export function daemons() {
   const folder = workFolder('flags');
   const running: Running[] = [];
   afterEach(async () => {
-    for (const one of running.splice(0)) await one.kill();
+    for (const daemon of running.splice(0)) await daemon.kill();
   });
 
   function start(args: readonly string[], environment?: Environment): Running {

@@ -16,18 +16,18 @@ test(
     const clients = [await freePort(), await freePort()];
     dns.records.set('_etcd-server-blue._tcp.example.test', ports);
     dns.records.set('_etcd-client-blue._tcp.example.test', clients);
-    const argsOf = (place: 0 | 1) => [
+    const argsOf = (index: 0 | 1) => [
       'server',
-      `--name=n${place}`,
-      `--data-dir=${join(folder, `n${place}`)}`,
+      `--name=n${index}`,
+      `--data-dir=${join(folder, `n${index}`)}`,
       '--discovery-srv=example.test',
       '--discovery-srv-name=blue',
       // DNS uses another name for the same address.
-      `--listen-peer-urls=http://127.0.0.1:${ports[place]}`,
-      `--initial-advertise-peer-urls=http://localhost:${ports[place]}`,
-      `--listen-client-urls=http://127.0.0.1:${clients[place]}`,
+      `--listen-peer-urls=http://127.0.0.1:${ports[index]}`,
+      `--initial-advertise-peer-urls=http://localhost:${ports[index]}`,
+      `--listen-client-urls=http://127.0.0.1:${clients[index]}`,
     ];
-    const members = ([0, 1] as const).map((place) => start(argsOf(place), dns.environment));
+    const members = ([0, 1] as const).map((index) => start(argsOf(index), dns.environment));
     for (const member of members) await member.said(/ready to serve client requests/);
     const discovery = ['--discovery-srv=example.test', '--discovery-srv-name=blue'];
     const client = (args: readonly string[]) =>

@@ -78,7 +78,7 @@ export class DnsServer {
     const known = failure === null ? this.#lookUp(name) : undefined;
     const answers = (known ?? [])
       .map((value) => recordOf(question.name, value))
-      .filter((one) => one.type === type);
+      .filter((record) => record.type === type);
     const flags = failure ?? FLAGS_ANSWER | (known ? 0 : NO_SUCH_NAME);
     return encode({ type: 'response', id, flags, questions, answers });
   }

@@ -251,13 +251,13 @@ test('the TypeScript examples in the documentation compile', async () => {
   ];
   const examples = pages.flatMap(examplesIn);
   assert.ok(examples.length > 5);
-  const files = examples.map((_, place) => `documented-${place}.mts`);
-  for (const [place, code] of examples.entries()) {
+  const files = examples.map((_, index) => `documented-${index}.mts`);
+  for (const [index, code] of examples.entries()) {
     // In a block of its own, an example can declare again what the application has.
     const imports = code.match(/^import .*$/gm) ?? [];
     const body = code.replace(/^import .*$/gm, '');
     writeFileSync(
-      join(project, files[place] ?? ''),
+      join(project, files[index] ?? ''),
       `${APPLICATION}${imports.join('\n')}\n{\n${body}\n}\n`,
     );
   }

@@ -127,7 +127,7 @@ export async function windowsClone({ environment }: Runtime): Promise<string> {
     if (!isKept) fs.rmSync(join(clone, name), { recursive: true });
   }
   const files = (await shell('git ls-files -z --cached --others --exclude-standard')).split('\0');
-  for (const file of files.filter((one) => one !== '' && fs.existsSync(join(PROJECT, one)))) {
+  for (const file of files.filter((path) => path !== '' && fs.existsSync(join(PROJECT, path)))) {
     fs.cpSync(join(PROJECT, file), join(clone, file));
   }
   return clone;

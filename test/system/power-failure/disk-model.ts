@@ -37,8 +37,8 @@ export type SyncPlace = string;
 
 /** Decides which unsynced changes had reached the disk when the power failed. */
 export interface PowerCut {
-  /** Whether change `place` of `count` in a directory had reached the disk. */
-  keepsNames(place: number, count: number): boolean;
+  /** Whether change `index` of `count` in a directory had reached the disk. */
+  keepsNames(index: number, count: number): boolean;
   /** The content of a file: at least `durable`, at most `whole`. */
   contentOf(durable: Buffer, whole: Buffer): Buffer;
 }
@@ -183,7 +183,7 @@ function kindOf(name: string): string {
 
 function imageOf({ durable, pending }: Directory, cut: PowerCut): Image {
   const names = { ...durable };
-  const kept = pending.filter((_change, place) => cut.keepsNames(place, pending.length));
+  const kept = pending.filter((_change, index) => cut.keepsNames(index, pending.length));
   for (const change of kept) Object.assign(names, change.names);
   const image: Image = new Map();
   for (const [name, node] of Object.entries(names)) {
@@ -210,8 +210,8 @@ export const corners: readonly PowerCut[] = [
   { keepsNames: () => true, contentOf: lose },
   { keepsNames: () => false, contentOf: keep },
   everythingWritten,
-  { keepsNames: (place, count) => place === count - 1, contentOf: keep },
-  { keepsNames: (place) => place > 0, contentOf: keep },
+  { keepsNames: (index, count) => index === count - 1, contentOf: keep },
+  { keepsNames: (index) => index > 0, contentOf: keep },
 ];
 
 /** Each name and each piece of a file may or may not have reached the disk. */

@@ -88,10 +88,10 @@ export class Replay {
 
 /** Cuts the power `count` times at random steps. Throws if a promise breaks. */
 export async function cutAnywhere(recording: Recording, count: number, random: SeededRandom) {
-  const places = Array.from({ length: count }, () => random.between(1, recording.steps.length));
+  const positions = Array.from({ length: count }, () => random.between(1, recording.steps.length));
   const replay = new Replay(recording);
-  for (const place of places.sort((a, b) => a - b)) {
-    while (replay.at < place) replay.step();
+  for (const position of positions.sort((a, b) => a - b)) {
+    while (replay.at < position) replay.step();
     const cut = random.chance(0.25) ? random.pick(corners) : randomCut(random);
     assert.equal(await replay.restart(replay.disk.imageAfter(cut)), null);
   }
@@ -99,7 +99,9 @@ export async function cutAnywhere(recording: Recording, count: number, random: S
 
 /** Omits equal images, which would only cost time. */
 export function distinct(images: readonly Image[]): Image[] {
-  return images.filter((one) => images.find((other) => isDeepStrictEqual(other, one)) === one);
+  return images.filter(
+    (image) => images.find((other) => isDeepStrictEqual(other, image)) === image,
+  );
 }
 
 /** Places where a missing sync has no effect, with the reason. */

@@ -189,7 +189,9 @@ export async function withMembers(
       return usesJwt ? [`--auth-token=jwt,sign-method=HS256,priv-key=${PROBE}`] : [];
     },
   });
-  const members = cluster.members.map((one, index) => new Member(one, peerPorts[index]!, verdict));
+  const members = cluster.members.map(
+    (member, index) => new Member(member, peerPorts[index]!, verdict),
+  );
   const sampling = setInterval(() => members.forEach((member) => member.sample()), SAMPLE_MS);
   const removeData = () => {
     for (const { disk } of members) disk?.unmount();
@@ -210,7 +212,10 @@ export async function withMembers(
 
 /** Starts a new cluster without waiting a whole election timeout for its first leader. */
 async function startAll([first, ...others]: Member[]): Promise<void> {
-  await Promise.all([first!.start('--election-timeout=1000'), ...others.map((one) => one.start())]);
+  await Promise.all([
+    first!.start('--election-timeout=1000'),
+    ...others.map((member) => member.start()),
+  ]);
   // The others replace a leader at once if its port refuses connections.
   await first!.kill();
   await first!.start();

@@ -97,14 +97,16 @@ export class Scene {
   ): Promise<void> {
     const start = (connection: GrpcConnection) =>
       new Promise((resolve) => connection.start(path, body, resolve, metadata, true));
-    return this.waitFor(connections.flatMap((one) => times(calls, () => start(one))));
+    return this.waitFor(connections.flatMap((connection) => times(calls, () => start(connection))));
   }
 
   /** Sends the same bytes on new connections, and waits a while until they are sent. */
   async send(connections: number, bytes: Buffer | string, reads = false) {
     const sockets = times(connections, () => this.#connect());
     if (reads) for (const socket of sockets) socket.resume();
-    await this.waitFor(sockets.map((one) => new Promise((resolve) => one.write(bytes, resolve))));
+    await this.waitFor(
+      sockets.map((socket) => new Promise((resolve) => socket.write(bytes, resolve))),
+    );
     return sockets;
   }
 

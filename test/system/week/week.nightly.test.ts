@@ -31,8 +31,8 @@ async function crash(service: Service, count: number): Promise<void> {
   const crashing = (await victims(service)).slice(0, count);
   const apartMs = random.below(2) * random.below(3_000 / count);
   await Promise.all(
-    crashing.map(async (replica, place) => {
-      await sleep(place * apartMs);
+    crashing.map(async (replica, index) => {
+      await sleep(index * apartMs);
       await replica.kill();
       await service.start([replica.host]);
     }),
@@ -46,7 +46,9 @@ const EVENTS: Readonly<Record<string, (service: Service) => Promise<void>>> = {
     const old = new Set(service.running);
     while (old.size > 0) {
       if (!isInPlace) await service.startOnNewHosts(1);
-      const replica = (await victims(service)).find((one) => old.delete(one)) as Replica;
+      const replica = (await victims(service)).find((candidate) =>
+        old.delete(candidate),
+      ) as Replica;
       if (isInPlace) await replica.stop().then(() => service.start([replica.host]));
       else await service.retire(replica);
     }
@@ -154,7 +156,7 @@ async function playWeek(service: Service, tell: (text: string) => void): Promise
     const lines = linesAbout(service, ticks[0] ?? '').join('');
     throw new Error(`${summary}: ${ticks.join(', ')}\n${lines}`, { cause });
   });
-  const hasShare = (one: Replica) => workOf([one], TENANT).filter(isRunning).length === 2;
+  const hasShare = (replica: Replica) => workOf([replica], TENANT).filter(isRunning).length === 2;
   await until('each replica has two tenants', () => service.running.every(hasShare));
   await Promise.all(service.running.map((replica) => replica.stop()));
   assertExclusive(service.replicas);

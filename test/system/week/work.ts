@@ -22,11 +22,11 @@ const subjectOf = ({ tick, tenant }: Line) => tick ?? tenant ?? '';
 /** The earliest first. */
 export function workOf(replicas: readonly Replica[], { begin, ends }: typeof REPORT): Work[] {
   const all = replicas.flatMap((replica) =>
-    replica.lines.flatMap((line, place, lines) => {
+    replica.lines.flatMap((line, index, lines) => {
       if (line.msg !== begin) return [];
       const subject = subjectOf(line);
       const isEnd = (later: Line) => ends.test(later.msg) && subjectOf(later) === subject;
-      const end = lines.slice(place).find(isEnd);
+      const end = lines.slice(index).find(isEnd);
       const times = { from: line.time, to: end?.time ?? replica.endedAt };
       const isSent = end?.msg === 'sent the report';
       return { replica, subject, token: line.token ?? 0, ...times, isSent };
@@ -77,8 +77,8 @@ function forEachPair(
 ): void {
   const describe = ({ replica, subject, token, from, to }: Work) =>
     `${subject} on ${replica.name} from ${from} to ${to} with token ${token}`;
-  for (const [place, later] of all.entries()) {
-    const earlier = all[place - 1];
+  for (const [index, later] of all.entries()) {
+    const earlier = all[index - 1];
     if (earlier === undefined || holds(earlier, later)) continue;
     assert.fail(`${problem}: ${describe(earlier)}, and ${describe(later)}`);
   }

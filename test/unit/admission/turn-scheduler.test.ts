@@ -49,7 +49,7 @@ function start() {
   };
 }
 
-const count = (names: string[], name: string) => names.filter((one) => one === name).length;
+const count = (names: string[], name: string) => names.filter((other) => other === name).length;
 
 test('an idle scheduler runs a task at once, and schedules nothing', () => {
   const { add, done, deferred } = start();

@@ -51,8 +51,8 @@ test('a listing fails if the store repeats a page', async (t) => {
 });
 
 test('a listing fails if it does not end', async (t) => {
-  const pages = Array.from({ length: 40 }, (_, place): [number, string] => {
-    const more = `<IsTruncated>true</IsTruncated><NextContinuationToken>${place}</NextContinuationToken>`;
+  const pages = Array.from({ length: 40 }, (_, index): [number, string] => {
+    const more = `<IsTruncated>true</IsTruncated><NextContinuationToken>${index}</NextContinuationToken>`;
     return [200, page('a.db', `${more}<Name>${'b'.repeat(2 << 20)}</Name>`)];
   });
   const { bucket } = await scripted(t, ...pages, [200, page('b.db')]);

@@ -281,7 +281,7 @@ function changePage(backup: Buffer, random: SeededRandom): Buffer {
   const content = Buffer.from(backup);
   const ids = Array.from({ length: Math.floor(content.length / PAGE_BYTES) }, (_, id) => id);
   const id = random.pick(
-    ids.filter((one) => one > 1 && content.readUInt32LE(one * PAGE_BYTES) === one),
+    ids.filter((pageId) => pageId > 1 && content.readUInt32LE(pageId * PAGE_BYTES) === pageId),
   );
   const value = random.pick([0, 1, 2, id, random.pick(ids), random.below(2 ** 16)]);
   content.writeUInt16LE(value, id * PAGE_BYTES + 8 + 2 * random.below(28));

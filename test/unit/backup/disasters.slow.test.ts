@@ -21,8 +21,8 @@ const DISASTERS = 6;
 const [FIRST_SEED = 1, LAST_SEED = FIRST_SEED] = (process.env['DISASTER_SEEDS'] ?? '1-30')
   .split('-')
   .map(Number);
-const MEMBERS = NAMES.map((name, place) => {
-  return { id: BigInt(place + 1), name, peerURLs: [name] };
+const MEMBERS = NAMES.map((name, index) => {
+  return { id: BigInt(index + 1), name, peerURLs: [name] };
 });
 
 type Outcome =
@@ -58,8 +58,8 @@ async function start(world: World, directory: string, chosen?: File): Promise<Ou
   });
   for (let round = 0; round < 1_000; round++, world.clock.jump(5_000)) {
     for (const source of sources) await source.refresh();
-    const answers = MEMBERS.map((member, place) => {
-      return { ...NO_ANSWER, ...member, url: member.name, restore: sources[place]?.offer };
+    const answers = MEMBERS.map((member, index) => {
+      return { ...NO_ANSWER, ...member, url: member.name, restore: sources[index]?.offer };
     });
     const decisions = answers.map((own) => {
       const others = answers.filter((answer) => answer !== own);

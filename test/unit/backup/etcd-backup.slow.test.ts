@@ -105,7 +105,7 @@ test('a member restored from a backup of etcd has its keys, history, leases, use
   await assert.rejects(alice.get('leased'), /permission denied/);
   const wrong = clientOf('alice', 'password');
   await assert.rejects(wrong.get('a'), /authentication failed/);
-  for (const one of [alice, wrong]) one.close();
+  for (const userClient of [alice, wrong]) userClient.close();
 });
 
 test('a key stays without a lease if its lease does not exist', async () => {

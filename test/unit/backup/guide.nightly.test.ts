@@ -75,7 +75,7 @@ describe('the backup guide, on a secured cluster', { skip }, () => {
     return commands;
   }
 
-  const host = (place: number) => hosts[place] as Machine;
+  const host = (index: number) => hosts[index] as Machine;
   const asRoot = (script: string) => admin.sh(`${AS_ROOT}\n${script}`);
   const asApp = (line: string) => asRoot(`raftkv --cert-dir certs/app ${line}`);
   const values = async () => (await asApp('get --prefix app/ --print-value-only')).split('\n');
@@ -111,8 +111,8 @@ describe('the backup guide, on a secured cluster', { skip }, () => {
       hosts.push(new Machine(join(sandbox.folder, `h${number}`), enter));
     }
     sandbox.write('/etc/hosts', names);
-    for (const [place, machine] of hosts.entries()) {
-      const name = `n${place + 1}`;
+    for (const [index, machine] of hosts.entries()) {
+      const name = `n${index + 1}`;
       const settings = readFileSync(join(admin.folder, `${name}.yaml`), 'utf8');
       writeFileSync(join(machine.folder, `${name}.yaml`), machine.withOwnPaths(settings));
       await machine.sh(`cp -r ../admin/certs/${name} .\n${install.replaceAll('n1', name)}`);

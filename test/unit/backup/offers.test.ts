@@ -9,8 +9,8 @@ const UNREACHABLE = { ...NOTHING, problem: 'no answer', isUnknown: true };
 
 /** Such as `h2-a1-r5`. The earlier one in the list has the later time. */
 function folder(...backups: string[]): Listing {
-  const nameOf = (backup: string, place: number) =>
-    backup.endsWith('.db') ? backup : `/b/n1-${2099 - place}0102T120000Z-c7-${backup}.db`;
+  const nameOf = (backup: string, index: number) =>
+    backup.endsWith('.db') ? backup : `/b/n1-${2099 - index}0102T120000Z-c7-${backup}.db`;
   return { ...NOTHING, locations: backups.map(nameOf) };
 }
 
@@ -22,7 +22,7 @@ const short = (location: string) => location.replace(/.*-c7-(.*)\.db/, '$1');
  * The index of the member that restores, its backup and the skipped backups; or `empty` or `wait`.
  */
 function choice(...offers: (RestoreOffer | undefined)[]): string {
-  const candidates = offers.map((restore, place) => ({ url: String(place), restore }));
+  const candidates = offers.map((restore, index) => ({ url: String(index), restore }));
   const beginning = chooseBeginning(candidates);
   assert.deepEqual(chooseBeginning(candidates.toReversed()), beginning);
   if (beginning.kind !== 'restore') return beginning.kind;

@@ -66,7 +66,8 @@ async function story(t: TestContext, seed = 1) {
       signal: new AbortController().signal,
       ...more,
     });
-  const contents = () => Promise.all(cluster.members.map((one) => contentOf(cluster.client(one))));
+  const contents = () =>
+    Promise.all(cluster.members.map((member) => contentOf(cluster.client(member))));
   const play = (steps: () => Promise<void>) => cluster.run(steps(), { limitMs: 600_000 });
   return { cluster, client, restore, contents, play };
 }

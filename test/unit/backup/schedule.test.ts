@@ -239,7 +239,7 @@ test('a member that starts knows the age of the last backup, and soon reports th
 test('pruning keeps higher revisions, other timelines and other files', async (t) => {
   const members = new Members(t);
   const others = [nameOf(-99, 1, 8n), nameOf(-99, 1, 0n), `${nameOf(-99, 1)}.gz`, 'backup.db'];
-  const own = [100, 200, 300].map((revision, place) => nameOf(place - 90, revision));
+  const own = [100, 200, 300].map((revision, index) => nameOf(index - 90, revision));
   for (const name of [...others, ...own]) members.shared.add(name);
   const after = async (...revisions: number[]) => {
     for (members.revision of revisions) await members.pass(10);

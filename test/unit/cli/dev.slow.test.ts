@@ -20,7 +20,7 @@ before(async () => {
   basePort = await freeBasePort();
 });
 afterEach(async () => {
-  for (const one of running.splice(0)) await one.kill();
+  for (const daemon of running.splice(0)) await daemon.kill();
   for (const pid of members.splice(0)) if (isAlive(pid)) process.kill(pid, 'SIGKILL');
 });
 after(() => rmSync(folder, { recursive: true }));

@@ -44,7 +44,9 @@ test('docs/reference/commands.md matches the help of the commands', async () => 
 test('prints help for all commands, a group and a command', async () => {
   const help = async (...args: string[]): Promise<string> => (await command(args)).stdout;
   const all = await help();
-  for (const one of commands) assert.ok(all.includes(`raftkv ${one.name} `), one.name);
+  for (const definition of commands) {
+    assert.ok(all.includes(`raftkv ${definition.name} `), definition.name);
+  }
   assert.equal(await help('--help'), all);
   assert.equal(await help('help'), all);
   const group = await help('snapshot', '--help');
@@ -85,7 +87,9 @@ test('the comment of a wide example stands above its command', async () => {
 });
 
 test('the name of a group lists its commands', async () => {
-  for (const name of commands.map((one) => one.name).filter((one) => one.includes(' '))) {
+  for (const name of commands
+    .map((definition) => definition.name)
+    .filter((commandName) => commandName.includes(' '))) {
     const { code, stdout } = await command([name.split(' ')[0] ?? '']);
     assert.ok(code === 0 && stdout.includes(`raftkv ${name} `), name);
   }
@@ -140,10 +144,12 @@ test('commands and flags in the guides exist', () => {
   const words = [...guide.matchAll(/`(raftkv [a-z][^`\n]*)`/g)];
   assert.ok(blocks.length > 20);
   for (const [, line = ''] of [...blocks, ...words]) {
-    const found = commands.findLast((one) =>
-      new RegExp(`\\braftkv (--.* )?${one.name}\\b`).test(line),
+    const found = commands.findLast((definition) =>
+      new RegExp(`\\braftkv (--.* )?${definition.name}\\b`).test(line),
     );
-    const isGroup = commands.some((one) => one.name.startsWith(`${line.slice('raftkv '.length)} `));
+    const isGroup = commands.some((definition) =>
+      definition.name.startsWith(`${line.slice('raftkv '.length)} `),
+    );
     assert.ok(found !== undefined || isGroup || line.startsWith('raftkv completion'), line);
     if (found === undefined || found.hasServerFlags === true) continue;
     const flags = { ...acceptedFlags, ...found.flags };

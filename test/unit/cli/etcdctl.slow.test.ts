@@ -89,8 +89,8 @@ type Line = string | readonly [line: string, input: string];
 async function compare(...lines: readonly Line[]): Promise<void> {
   const expected: Record<string, string> = {};
   const found: Record<string, string> = {};
-  for (const one of lines) {
-    const [line, input] = typeof one === 'string' ? [one, ''] : one;
+  for (const entry of lines) {
+    const [line, input] = typeof entry === 'string' ? [entry, ''] : entry;
     const args = line.split(' ').map((word) => (word === '""' ? '' : word));
     [expected[line], found[line]] = await Promise.all([
       theirs.run(args, input),

@@ -42,7 +42,7 @@ const running: Running[] = [];
 const workers: (() => void)[] = [];
 afterEach(async () => {
   for (const finish of workers.splice(0)) finish();
-  for (const one of running.splice(0)) await one.kill();
+  for (const child of running.splice(0)) await child.kill();
 });
 
 function start(args: readonly string[], options?: RunningOptions, environment = {}): Running {
@@ -69,12 +69,12 @@ const keysBelow = async (prefix: string): Promise<string[]> =>
 test('lock runs one command at a time, and exits with its exit code', { skip }, async () => {
   const script =
     'test -n "$ETCD_LOCK_REV" && echo "$ETCD_LOCK_KEY" && echo begin && sleep 0.1 && echo end && exit 7';
-  for (const one of [
+  for (const locker of [
     start(['lock', 'l', 'sh', '-c', script]),
     start(['lock', 'l', 'sh', '-c', script]),
   ]) {
-    assert.equal(await one.ended, 7, one.stderr);
-    assert.match(one.stdout, /^l\/[0-9a-f]+\nbegin\nend\n$/);
+    assert.equal(await locker.ended, 7, locker.stderr);
+    assert.match(locker.stdout, /^l\/[0-9a-f]+\nbegin\nend\n$/);
   }
   assert.deepEqual(await keysBelow('l/'), []);
   const missing = start(['lock', 'l', 'no-such-program']);

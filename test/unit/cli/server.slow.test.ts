@@ -23,7 +23,7 @@ before(async () => {
   [client, peer] = [await freePort(), await freePort()];
 });
 afterEach(async () => {
-  for (const one of running.splice(0)) await one.kill();
+  for (const daemon of running.splice(0)) await daemon.kill();
 });
 after(() => rmSync(folder, { recursive: true }));
 

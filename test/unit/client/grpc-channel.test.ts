@@ -32,7 +32,7 @@ test('a stream that is cancelled, at once or later, does not stay open on the se
   last.cancel();
   await until(
     'all are cancelled',
-    () => seen.events.filter((one) => one === 'cancel').length === seen.streams.length,
+    () => seen.events.filter((event) => event === 'cancel').length === seen.streams.length,
   );
 });
 

@@ -40,7 +40,7 @@ test('reads a large range in pages at one revision, with more keys per page whil
     { limit = 0, revision }: GetRequestOptions = {},
   ): Promise<GetResponse> => {
     limits.push([limit, revision]);
-    const rest = keys.filter((one) => one.compare(toBuffer(key)) >= 0);
+    const rest = keys.filter((stored) => stored.compare(toBuffer(key)) >= 0);
     const fields = {
       value: Buffer.alloc(0),
       createRevision: 1,
@@ -48,7 +48,7 @@ test('reads a large range in pages at one revision, with more keys per page whil
       version: 1,
       lease: 0n,
     };
-    const kvs = rest.slice(0, limit).map((one) => ({ key: one, ...fields }));
+    const kvs = rest.slice(0, limit).map((stored) => ({ key: stored, ...fields }));
     const header = { clusterId: 1n, memberId: 1n, revision: 7, raftTerm: 1 };
     return { header, kvs, more: rest.length > kvs.length, count: rest.length };
   };

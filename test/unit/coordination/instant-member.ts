@@ -37,7 +37,9 @@ export class InstantMember {
     clock.onStep = () => {
       this.#clock.jump(clock.now() - lastStepMs);
       lastStepMs = clock.now();
-      const hasExpired = [...this.leases.all()].some((one) => one.expiresAt <= this.#clock.now());
+      const hasExpired = [...this.leases.all()].some(
+        (lease) => lease.expiresAt <= this.#clock.now(),
+      );
       if (hasExpired) this.#clock.tick(0);
     };
   }

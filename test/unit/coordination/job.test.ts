@@ -120,7 +120,7 @@ test('failures are retried with increasing backoff, and after a fix the job catc
   const [{ job }] = [start(fixed), start(fixed), start(fixed)];
   await clock.run(MINUTE_MS - 2_000);
   assert.deepEqual(done, minutes(3, 6));
-  const failed = (await job.status()).failed.map((one) => [one.tick, one.error]);
+  const failed = (await job.status()).failed.map((failure) => [failure.tick, failure.error]);
   assert.deepEqual(
     failed,
     [1, 2].map((count) => [minute(count), 'down']),
@@ -134,7 +134,9 @@ test('runNow is refused when 1,000 ticks are pending', async () => {
   await job.close();
   // Each call of runNow reads all pending ticks, so the test writes most of them itself.
   const keyOf = (count: number) => `j/@raftkv/job/active/ticks/${minute(count).toISOString()}`;
-  await Promise.all(minutes(1, 999).map((one) => cluster.client.put(keyOf(one), '{"attempts":0}')));
+  await Promise.all(
+    minutes(1, 999).map((tick) => cluster.client.put(keyOf(tick), '{"attempts":0}')),
+  );
   await job.runNow();
   await clock.run(1);
   await assert.rejects(job.runNow(), { code: 'COORDINATION_CONFLICT', retryable: true });

@@ -53,8 +53,8 @@ test('the example of the README goes through a deploy, a crash, an outage and a 
   const startAll = () => Promise.all([...'abc'].map((host) => start(host)));
   let replicas = await startAll();
   const deploy = async (code?: string) => {
-    for (const [place, old] of replicas.entries()) {
-      replicas[place] = await start(`new-${place}`, code);
+    for (const [index, old] of replicas.entries()) {
+      replicas[index] = await start(`new-${index}`, code);
       old.terminate();
       await clock.run(2_000);
     }

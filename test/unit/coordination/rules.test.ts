@@ -360,9 +360,9 @@ test('a watch of a large range compares each of its first 100 keys after a recon
   for (let key = 100; key < 220; key++) await client.put(`k${key}`, 'new');
   const range = { key: 'k', rangeEnd: 'l' };
   const { header, kvs } = await client.get('k', { rangeEnd: 'l' });
-  const isLostIfDifferent = (place: number) => {
+  const isLostIfDifferent = (index: number) => {
     const history = new SeenHistory(range);
-    history.addPage(header, kvs.with(place, { ...kvs[place]!, value: Buffer.from('old') }));
+    history.addPage(header, kvs.with(index, { ...kvs[index]!, value: Buffer.from('old') }));
     const response = { header, events: [], creation: 'resumed' } as const;
     return run(coordinator.context, {}, (operation) => history.isLost(operation, response));
   };

@@ -68,12 +68,20 @@ test('close() waits for work that calls it without awaiting it, and for other wo
 });
 
 const nestings: [string, string, (coordinator: Namespace) => Promise<unknown>][] = [
-  ['withLock', 'withLock', (one) => one.withLock('n', () => 0)],
-  ['withLock', 'lock', (one) => one.lock('n', { waitMs: 60_000 })],
-  ['withLock', 'lock below another one', (one) => one.withLock('other', () => one.lock('n'))],
-  ['withLock', 'lock in Promise.all', (one) => Promise.all([one.get('k'), one.lock('n')])],
-  ['lead', 'withLock', (one) => one.withLock('n', () => 0)],
-  ['once', 'once', (one) => one.once('n', () => 0)],
+  ['withLock', 'withLock', (coordinator) => coordinator.withLock('n', () => 0)],
+  ['withLock', 'lock', (coordinator) => coordinator.lock('n', { waitMs: 60_000 })],
+  [
+    'withLock',
+    'lock below another one',
+    (coordinator) => coordinator.withLock('other', () => coordinator.lock('n')),
+  ],
+  [
+    'withLock',
+    'lock in Promise.all',
+    (coordinator) => Promise.all([coordinator.get('k'), coordinator.lock('n')]),
+  ],
+  ['lead', 'withLock', (coordinator) => coordinator.withLock('n', () => 0)],
+  ['once', 'once', (coordinator) => coordinator.once('n', () => 0)],
 ];
 
 for (const [outer, inner, call] of nestings) {
@@ -82,8 +90,8 @@ for (const [outer, inner, call] of nestings) {
     const { coordinator } = join();
     const errors: unknown[] = [];
     recipes[outer]!(coordinator, async () => {
-      for (const one of [coordinator, join().coordinator]) {
-        await call(one).catch((error: unknown) => errors.push(error));
+      for (const caller of [coordinator, join().coordinator]) {
+        await call(caller).catch((error: unknown) => errors.push(error));
       }
     });
     await clock.run(10);

@@ -25,61 +25,63 @@ function setAlarm(cluster: TestCluster, action: number): Promise<unknown> {
 }
 
 /** The replica uses the member 0. */
-const CLUSTER_EVENTS: Record<string, [(cluster: TestCluster, one: Replica) => Promise<void>, Row]> =
-  {
-    'a leader change': [
-      async (cluster) => {
-        const leader = cluster.leader() ?? '';
-        cluster.crash(leader);
-        await cluster.settle();
-        cluster.restart(leader);
-      },
-      UNDISTURBED,
-    ],
-    'a lost majority': [
-      async (cluster) => {
-        cluster.partition([0], [1], [2]);
-        await cluster.advance(15_000);
-        cluster.heal();
-      },
-      AFTER_LOSS,
-    ],
-    'a restore': [
-      async (cluster) => void (await (await backUp(cluster))()),
-      {
-        ...AFTER_LOSS,
-        job: 'runs 1, reports GAVE_UP, LEASE_LOST, reports LEASE_LOST',
-        watch: 'synced, resync, synced, put',
-      },
-    ],
-    'a compaction': [
-      async (cluster, replica) => {
-        const client = cluster.client(0);
-        await cluster.run(client.put('other', '1'));
-        const { revision } = (await cluster.run(client.put('other', '2'))).header;
-        await cluster.run(client.call(KVService.Compact, { revision }));
-        const behind = replica.coordinator.watch('data', { from: revision - 1 });
-        const first = await cluster.run(behind[Symbol.asyncIterator]().next());
-        assert.deepEqual(first.value, { type: 'resync', revision });
-      },
-      UNDISTURBED,
-    ],
-    NOSPACE: [
-      async (cluster, replica) => {
-        await setAlarm(cluster, AlarmAction.activate);
-        const late = new Replica(replica.coordinator.namespace('late/'));
-        replica.finish();
-        await cluster.advance(12_000);
-        assert.deepEqual(late.row, refused('NO_SPACE'));
-        // The record of `once` needs space, but the record of a tick does not.
-        const job = 'runs 1, reports NO_SPACE';
-        assert.deepEqual(replica.row, { ...BEGUN, withLock: 'runs, resolves', job });
-        await setAlarm(cluster, AlarmAction.deactivate);
-        await cluster.until(() => late.row.assign.endsWith('runs') && late.row.job.endsWith('1'));
-      },
-      { ...UNDISTURBED, job: 'runs 1, reports NO_SPACE, runs 2' },
-    ],
-  };
+const CLUSTER_EVENTS: Record<
+  string,
+  [(cluster: TestCluster, replica: Replica) => Promise<void>, Row]
+> = {
+  'a leader change': [
+    async (cluster) => {
+      const leader = cluster.leader() ?? '';
+      cluster.crash(leader);
+      await cluster.settle();
+      cluster.restart(leader);
+    },
+    UNDISTURBED,
+  ],
+  'a lost majority': [
+    async (cluster) => {
+      cluster.partition([0], [1], [2]);
+      await cluster.advance(15_000);
+      cluster.heal();
+    },
+    AFTER_LOSS,
+  ],
+  'a restore': [
+    async (cluster) => void (await (await backUp(cluster))()),
+    {
+      ...AFTER_LOSS,
+      job: 'runs 1, reports GAVE_UP, LEASE_LOST, reports LEASE_LOST',
+      watch: 'synced, resync, synced, put',
+    },
+  ],
+  'a compaction': [
+    async (cluster, replica) => {
+      const client = cluster.client(0);
+      await cluster.run(client.put('other', '1'));
+      const { revision } = (await cluster.run(client.put('other', '2'))).header;
+      await cluster.run(client.call(KVService.Compact, { revision }));
+      const behind = replica.coordinator.watch('data', { from: revision - 1 });
+      const first = await cluster.run(behind[Symbol.asyncIterator]().next());
+      assert.deepEqual(first.value, { type: 'resync', revision });
+    },
+    UNDISTURBED,
+  ],
+  NOSPACE: [
+    async (cluster, replica) => {
+      await setAlarm(cluster, AlarmAction.activate);
+      const late = new Replica(replica.coordinator.namespace('late/'));
+      replica.finish();
+      await cluster.advance(12_000);
+      assert.deepEqual(late.row, refused('NO_SPACE'));
+      // The record of `once` needs space, but the record of a tick does not.
+      const job = 'runs 1, reports NO_SPACE';
+      assert.deepEqual(replica.row, { ...BEGUN, withLock: 'runs, resolves', job });
+      await setAlarm(cluster, AlarmAction.deactivate);
+      await cluster.until(() => late.row.assign.endsWith('runs') && late.row.job.endsWith('1'));
+    },
+    { ...UNDISTURBED, job: 'runs 1, reports NO_SPACE, runs 2' },
+  ],
+};
 
 for (const [event, [happen, expected]] of Object.entries(CLUSTER_EVENTS)) {
   test(`what ${event} does to each recipe`, async () => {

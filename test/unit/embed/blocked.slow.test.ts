@@ -44,7 +44,7 @@ test('blocked applications do not disrupt their cluster', async (t) => {
     await healthy.ask('put', 'a', 'b');
     longestMs = Math.max(longestMs, performance.now() - startedAt);
   }
-  for (const one of unblock) one();
+  for (const release of unblock) release();
   await assertNoElection();
   t.diagnostic(`blocked leader: the longest write took ${longestMs.toFixed(0)} ms`);
 
@@ -54,7 +54,7 @@ test('blocked applications do not disrupt their cluster', async (t) => {
   unblock = [await leader.block(), await follower.block()];
   assert.ok((await healthy.ask('lock', 'lost', 60_000)) > lostToken);
   assert.equal(await healthy.ask('holds', 'kept'), true);
-  for (const one of unblock) one();
+  for (const release of unblock) release();
   assert.equal(await leader.ask('holds', 'lost'), false);
   await assertNoElection();
 

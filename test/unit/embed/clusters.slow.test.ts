@@ -100,8 +100,8 @@ test('three nodes in one process elect a leader, transfer leadership, and contin
 
   // At most one of them leads. The other forwards the change.
   const clients = left.map((node) => node.client());
-  for (const [place, client] of clients.entries()) {
-    await client.call(AuthService.UserAdd, { name: `user${place}`, options: { noPassword: true } });
+  for (const [index, client] of clients.entries()) {
+    await client.call(AuthService.UserAdd, { name: `user${index}`, options: { noPassword: true } });
   }
   assert.deepEqual((await clients[0]?.call(AuthService.UserList, {}))?.users, ['user0', 'user1']);
 });

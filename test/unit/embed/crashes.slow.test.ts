@@ -65,9 +65,9 @@ test('replicas that close together, or without a majority, continue their cluste
   await first[0].coordinator().put('key', 'value', { timeoutMs: 60_000 });
   await Promise.all(first.map((node) => node.close()));
 
-  const [one, ...others] = (await startApplications(all)) as Three<Application>;
+  const [survivor, ...others] = (await startApplications(all)) as Three<Application>;
   await Promise.all(others.map((application) => application.kill()));
-  await one.close();
+  await survivor.close();
 
   const warnings: object[] = [];
   const logger = { ...silentLogger, warn: (fields: object) => void warnings.push(fields) };

@@ -17,8 +17,8 @@ test('four workers share one member, and keep locks and watches when its process
   const workers = await startApplications([options, options, options, options]);
   const [first, ...others] = await withFirst(workers, runsMember);
   const { id } = await first.ask('status');
-  for (const [place, worker] of others.entries()) {
-    await worker.ask('lock', `lock${place}`, 30_000);
+  for (const [index, worker] of others.entries()) {
+    await worker.ask('lock', `lock${index}`, 30_000);
     await worker.ask('watch', 'key');
   }
   await first.ask('put', 'key', 'before');

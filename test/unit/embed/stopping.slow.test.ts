@@ -73,9 +73,9 @@ for (const [kind, optionsOf] of Object.entries({ temporary, persistent, fixed })
     const finish = await beginWork(busy);
     const closed = Promise.all(all.map(({ node }) => node.close()));
     const gone = new Set<Replica>();
-    for (const one of idle) void one.node.close().then(() => gone.add(one));
+    for (const replica of idle) void replica.node.close().then(() => gone.add(replica));
     await until('the idle members have stopped, or stay', () =>
-      idle.every((one) => gone.has(one) || one.hasLogged(STAYS)),
+      idle.every((replica) => gone.has(replica) || replica.hasLogged(STAYS)),
     );
     await finish();
     await closed;

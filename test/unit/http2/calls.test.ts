@@ -321,15 +321,15 @@ test('answers requests that are not gRPC with an HTTP status', async () => {
 
 test('accepts any :authority: etcdctl sends a URL, other clients the path of a socket', async () => {
   const client = await connected();
-  for (const [place, authority] of [
+  for (const [index, authority] of [
     'http://a:2379',
     '#initially=[http://a;http://b]',
     '/run/etcd.sock',
   ].entries()) {
     const named = Buffer.concat([Buffer.from([0x41]), text(authority), headersOf(ECHO)]);
-    client.send(frame(HEADERS, END_HEADERS, 2 * place + 1, named));
-    client.send(frame(DATA, END_STREAM, 2 * place + 1, message('')));
-    assert.equal((await client.outcome(2 * place + 1)).status, 0, authority);
+    client.send(frame(HEADERS, END_HEADERS, 2 * index + 1, named));
+    client.send(frame(DATA, END_STREAM, 2 * index + 1, message('')));
+    assert.equal((await client.outcome(2 * index + 1)).status, 0, authority);
   }
 });
 

@@ -113,7 +113,7 @@ test('draining serves a client that has not seen the GOAWAY, but does not wait f
 test('a client may reset calls that have just ended by their deadline', async () => {
   const { dial } = await serveTest();
   const client = await dial();
-  const streams = Array.from({ length: 1_000 }, (_, place) => 2 * place + 1);
+  const streams = Array.from({ length: 1_000 }, (_, index) => 2 * index + 1);
   client.send(
     opening,
     ...streams.map((stream) => openCall(stream, STREAM, ['grpc-timeout', '1m'])),

@@ -58,8 +58,8 @@ const notReading = Buffer.concat([PREFACE, frame(SETTINGS, 0, 0, setting(4, 0))]
 const readingAgain = Buffer.concat([frame(SETTINGS, 0, 0, setting(4, 2 ** 30)), largeWindow]);
 
 const said = ({ status, message: text }: Outcome) => [status, text];
-const repeat = (count: number, part: (place: number) => Buffer): Buffer =>
-  Buffer.concat(Array.from({ length: count }, (_, place) => part(place)));
+const repeat = (count: number, part: (index: number) => Buffer): Buffer =>
+  Buffer.concat(Array.from({ length: count }, (_, index) => part(index)));
 
 /** A call with an incomplete message. */
 const beginning = (stream: number, bytes: number): Buffer =>
@@ -100,9 +100,9 @@ test('calls with large headers and no message do not keep a new client out', asy
     }
     assert.ok(budget.evictions > 0 && budget.bytes <= MIB);
     const newClient = await dial();
-    const parts = [0, 1, 2, 3, 4].map((place) =>
+    const parts = [0, 1, 2, 3, 4].map((index) =>
       message(Buffer.alloc(79_995))
-        .subarray(place * 16_000)
+        .subarray(index * 16_000)
         .subarray(0, 16_000),
     );
     newClient.send(
@@ -145,7 +145,7 @@ test('a request is charged until its reply, and is never rejected once the handl
   const budget = new MemoryBudget({ limitBytes: 800 * KIB });
   const { dial, seen } = await serveTest({ budget });
   const client = await dial();
-  const streams = Array.from({ length: 60 }, (_, place) => 2 * place + 1);
+  const streams = Array.from({ length: 60 }, (_, index) => 2 * index + 1);
   client.send(opening, ...streams.map((stream) => callOf(stream, WAIT, Buffer.alloc(12_000))));
   assert.deepEqual(said(await client.outcome(119)), TOO_MANY);
   assert.ok(budget.bytes > 400 * KIB);
@@ -177,7 +177,7 @@ test('closes connections that do not read, even if they get no messages', async 
     server.accept(stuck);
     stuck.push(opening);
     for (let stream = 1; !stuck.destroyed; stream += 200) {
-      stuck.push(repeat(100, (place) => openCall(stream + 2 * place, '/test.T/Unknown')));
+      stuck.push(repeat(100, (index) => openCall(stream + 2 * index, '/test.T/Unknown')));
       await turn();
       largest = Math.max(largest, budget.bytes);
     }
@@ -200,7 +200,7 @@ test('a client with too many unread replies is evicted, but not one with a singl
   patient.send(notReading, callOf(1, '/t/Large'), callOf(3, '/t/Small'));
   await until('the replies wait', () => budget.bytes > large.length + 10_000);
   const [small, greedy] = [await dial(), await dial()];
-  const calls = (path: string) => repeat(100, (place) => callOf(2 * place + 1, path));
+  const calls = (path: string) => repeat(100, (index) => callOf(2 * index + 1, path));
   small.send(notReading, calls('/t/Small'));
   assert.deepEqual(said(await small.outcome(199)), TOO_MANY);
   greedy.send(notReading, calls('/t/Large'));
@@ -218,7 +218,7 @@ test('a busy member frees the replies of an evicted client before it cancels the
   const waiting = { unary: new Map([[WAIT, wait]]), streams: new Map() };
   const [near] = duplexPair();
   grpcServer({ table: waiting, budget }).accept(near);
-  near.push(Buffer.concat([notReading, repeat(4, (place) => callOf(2 * place + 1, WAIT))]));
+  near.push(Buffer.concat([notReading, repeat(4, (index) => callOf(2 * index + 1, WAIT))]));
   await until('the calls have arrived', () => pending.length === 4);
   // The scheduler has no time for the task that cancels the calls.
   t.mock.method(budget.scheduler, 'run', () => undefined);
@@ -249,7 +249,7 @@ test('reads of a client wait until it has read earlier replies, and so does thei
   const budget = new MemoryBudget({ limitBytes: 16 * MIB });
   const { dial } = await serveTest({ budget, table: reads });
   const client = await dial();
-  const streams = Array.from({ length: 40 }, (_, place) => 2 * place + 1);
+  const streams = Array.from({ length: 40 }, (_, index) => 2 * index + 1);
   client.send(
     notReading,
     ...streams.map((stream) => callOf(stream, '/t/Read', '100000')),
@@ -423,7 +423,7 @@ test('slow calls of many connections do not make a turn long, and a new client d
     return new RawClient(far);
   };
   const clients = Array.from({ length: 50 }, dial);
-  const calls = repeat(10, (place) => callOf(2 * place + 1, WAIT));
+  const calls = repeat(10, (index) => callOf(2 * index + 1, WAIT));
   for (const client of clients) client.send(opening, calls);
   const runUntil = async (count: number): Promise<void> => {
     for (let last = slowCalls; last < count; last = slowCalls) {
@@ -453,7 +453,7 @@ async function openCalls(ids: readonly number[], table: ServiceTable, seen: Seen
 test('stream ids that collide in a Map take no more time than others', () =>
   assertNoSlower(
     collidingStreamIds(20_000),
-    (place) => 2 * place + 1,
+    (index) => 2 * index + 1,
     async (ids) => {
       const { table, seen } = testTable();
       (await openCalls(ids, table, seen)).destroy();
@@ -482,7 +482,7 @@ test('the calls of a closed connection are ended over several turns, and so are 
       ]);
     new RawClient(far).send(
       opening,
-      repeat(200, (place) => callWithDeadline(2 * place + 1)),
+      repeat(200, (index) => callWithDeadline(2 * index + 1)),
     );
     await until('all calls are open', () => opened === 200);
     if (isLate) clock.jump(1000);
@@ -509,13 +509,13 @@ test('the messages of one frame take turns, and later frames wait for them', asy
   const server = grpcServer({ table: { unary: new Map(), streams: new Map([[STREAM, slow]]) } });
   const [near, far] = duplexPair();
   server.accept(near);
-  const texts = Array.from({ length: 300 }, (_, place) => String(place));
+  const texts = Array.from({ length: 300 }, (_, index) => String(index));
   const hundred = (first: number, flags = 0): Buffer =>
     frame(
       DATA,
       flags,
       1,
-      Buffer.concat(texts.slice(first, first + 100).map((one) => message(one))),
+      Buffer.concat(texts.slice(first, first + 100).map((payload) => message(payload))),
     );
   const input = Buffer.concat([opening, openCall(1, STREAM), hundred(0), hundred(100)]);
   // The second frame arrives in two parts, and the third alone.
@@ -569,9 +569,9 @@ const floods: [string, Buffer][] = [
   ['SETTINGS', repeat(200, () => frame(SETTINGS))],
   [
     'calls that are reset right after they were opened',
-    repeat(40_000, (place) => Buffer.concat([openCall(2 * place + 1, WAIT), reset(2 * place + 1)])),
+    repeat(40_000, (index) => Buffer.concat([openCall(2 * index + 1, WAIT), reset(2 * index + 1)])),
   ],
-  ['malformed calls', repeat(2_000, (place) => frame(HEADERS, 5, 2 * place + 1))],
+  ['malformed calls', repeat(2_000, (index) => frame(HEADERS, 5, 2 * index + 1))],
 ];
 for (const [name, flood] of floods) {
   test(`a flood of ${name} ends the connection`, async (t) => {
@@ -590,7 +590,7 @@ function reset(stream: number): Buffer {
 test('a client may open 10,000 calls and cancel them at once', async () => {
   const { dial } = await serveTest();
   const client = await dial();
-  const streams = Array.from({ length: 10_000 }, (_, place) => 2 * place + 1);
+  const streams = Array.from({ length: 10_000 }, (_, index) => 2 * index + 1);
   client.send(opening, ...streams.map((stream) => openCall(stream, WAIT)), ...streams.map(reset));
   client.send(callOf(20_001, ECHO));
   assert.equal((await client.outcome(20_001)).status, 0);
@@ -639,9 +639,9 @@ test('input that waits to be read is charged and limited, and is released when t
   grpcServer({ table: waiting, budget }).accept(near);
   near.push(opening);
   await turn();
-  const chunks = Array.from({ length: 100 }, (_, place) => {
+  const chunks = Array.from({ length: 100 }, (_, index) => {
     const chunk = Buffer.concat([
-      callOf(2 * place + 1, WAIT),
+      callOf(2 * index + 1, WAIT),
       frame(0xee, 0, 0, Buffer.alloc(16_000)),
     ]);
     near.push(chunk);

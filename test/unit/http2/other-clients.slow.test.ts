@@ -76,7 +76,7 @@ test('h2load gets a response to each request', installed('h2load'), async () => 
   ]);
   assert.match(stdout, /5000 succeeded, 0 failed, 0 errored, 0 timeout/);
   assert.equal(seen.requests.length, 5_000);
-  assert.ok(seen.requests.every((one) => one.length === content.length));
+  assert.ok(seen.requests.every((body) => body.length === content.length));
 });
 
 test('nghttp accepts a response', installed('nghttp'), async () => {

@@ -78,7 +78,7 @@ export function headersOf(path: string, ...more: Metadata): Buffer {
     stringLiteral(path),
     field('content-type', 'application/grpc'),
     field('te', 'trailers'),
-    ...more.map((one) => field(...one)),
+    ...more.map((header) => field(...header)),
   ]);
 }
 
@@ -159,7 +159,7 @@ export class RawClient {
 
   of(stream: number, type?: number): Frame[] {
     return this.frames.filter(
-      (one) => one.stream === stream && (type === undefined || one.type === type),
+      (received) => received.stream === stream && (type === undefined || received.type === type),
     );
   }
 

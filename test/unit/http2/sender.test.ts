@@ -26,7 +26,7 @@ test('a larger connection window does not visit calls that wait for the window o
     };
   };
   sender.onInitialWindow(10, []);
-  const calls = Array.from({ length: 1_000 }, (_, place) => callOf(2 * place + 1));
+  const calls = Array.from({ length: 1_000 }, (_, index) => callOf(2 * index + 1));
   for (const call of calls) {
     sender.send(call, Buffer.alloc(100));
     sender.end(call, null);

@@ -21,7 +21,7 @@ test('covers a range if and only if it covers each of its keys', () => {
     fc.property(fc.array(anyRange, { maxLength: 6 }), anyRange, (permitted, request) => {
       const wanted = probes.filter((probe) => holds(request, probe));
       if (wanted.length === 0) wanted.push(request.key);
-      const expected = wanted.every((probe) => permitted.some((one) => holds(one, probe)));
+      const expected = wanted.every((probe) => permitted.some((range) => holds(range, probe)));
       const set = new KeySet(permitted.slice(0, 2));
       set.addAll(new KeySet(permitted.slice(2)));
       assert.equal(set.covers(request), expected);

@@ -59,8 +59,8 @@ test('the depth of a transaction does not multiply the copies of its response', 
   driver.put('large', 'v'.repeat(LARGE_PART_BYTES + 1000));
   driver.put('small', 'v'.repeat(LARGE_PART_BYTES - 1000));
   let request = txnOf({
-    success: Array.from({ length: 20 }, (_, place) => ({
-      request: { case: 'requestRange', value: rangeOf({ key: place % 2 ? 'small' : 'large' }) },
+    success: Array.from({ length: 20 }, (_, index) => ({
+      request: { case: 'requestRange', value: rangeOf({ key: index % 2 ? 'small' : 'large' }) },
     })),
   });
   for (let depth = 0; depth < 20; depth++) {
@@ -86,7 +86,7 @@ test('the previous values of a deletion hold little more memory than their size'
 });
 
 test('joins the parts of a large response in steps', () => {
-  const parts = Array.from({ length: 6 }, (_, place) => Buffer.alloc(STEP_BYTES / 2, place));
+  const parts = Array.from({ length: 6 }, (_, index) => Buffer.alloc(STEP_BYTES / 2, index));
   const joining = joinInSteps(parts);
   assert.deepEqual([joining.next().done, joining.next().done], [false, false]);
   assert.ok(joining.next().value!.equals(Buffer.concat(parts)));

@@ -260,7 +260,7 @@ suite('leases in the state machine', () => {
 test('ids that collide in a Map take no more time than others, and keep their order', () =>
   assertNoSlower(
     collidingIds(10_000),
-    (place) => BigInt(place + 1),
+    (index) => BigInt(index + 1),
     async (ids) => {
       const driver = await Driver.start();
       for (const id of ids) grant(driver, id);

@@ -60,7 +60,7 @@ test('the index counts any range of many keys', () => {
   put(mvcc, ...mixed);
   remove(mvcc, ...mixed.slice(0, KEYS / 4));
   mvcc.commit();
-  for (const one of mixed.slice(0, KEYS / 8)) mvcc.index.remove(one);
+  for (const removed of mixed.slice(0, KEYS / 8)) mvcc.index.remove(removed);
   for (let first = 0; first < KEYS; first += 997) {
     for (const end of [
       null,
@@ -120,8 +120,8 @@ test('estimates the memory of the keys', async () => {
   const mvcc = empty();
   const KEYS = 150_000; // enough keys that garbage from earlier tests does not matter
   const putAll = () => {
-    for (let place = 0; place < KEYS; place++) {
-      put(mvcc, toKeyString(Buffer.from(`/registry/pods/${(place * 7_919) % KEYS}`)));
+    for (let index = 0; index < KEYS; index++) {
+      put(mvcc, toKeyString(Buffer.from(`/registry/pods/${(index * 7_919) % KEYS}`)));
     }
   };
   const emptyHeap = heapBytes();

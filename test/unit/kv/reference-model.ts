@@ -217,10 +217,10 @@ export class ReferenceModel {
   }
 
   #choose({ compare, success, failure }: api.TxnRequest) {
-    const succeeded = compare.every((one) => {
-      const found = this.#select(one.key, one.rangeEnd, this.revision);
-      if (found.length > 0) return found.every((kv) => holds(one, kv));
-      return COMPARE_TARGETS[one.target] !== 'value' && holds(one, ABSENT);
+    const succeeded = compare.every((comparison) => {
+      const found = this.#select(comparison.key, comparison.rangeEnd, this.revision);
+      if (found.length > 0) return found.every((kv) => holds(comparison, kv));
+      return COMPARE_TARGETS[comparison.target] !== 'value' && holds(comparison, ABSENT);
     });
     return { succeeded, operations: succeeded ? success : failure };
   }

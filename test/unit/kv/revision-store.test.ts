@@ -53,9 +53,9 @@ test('the history is the same as in memory, across chunks and through flushes, c
         const success = changes.map(({ key, bytes }) =>
           bytes === null ? del(`${key}`) : put(`${key}`, { value: Buffer.alloc(bytes, revision) }),
         );
-        for (const one of [neverFlushed, driver]) {
-          one.done(CommandKind.txn, TxnRequest.encode({ success }));
-          one.apply(
+        for (const target of [neverFlushed, driver]) {
+          target.done(CommandKind.txn, TxnRequest.encode({ success }));
+          target.apply(
             CommandKind.compact,
             CompactionRequest.encode({ revision: revision + 1 - keptRevisions }),
           );
@@ -129,13 +129,13 @@ test('stores revisions above 32 bits', () => {
 
 test('the cache discards its oldest records without changing their views, and takes no large ones', () => {
   const cache = new RevisionCache(32_000);
-  const mains = Array.from({ length: 200 }, (_, place) => place + 2);
+  const mains = Array.from({ length: 200 }, (_, index) => index + 2);
   const views = mains.map((main) => cache.add(main, 0, changeOf(main, 400).kv));
   cache.add(1000, 0, Buffer.alloc(5000));
   assert.equal(cache.get(1000, 0), undefined);
-  for (const [place, main] of mains.entries()) {
-    assert.deepEqual(views[place], changeOf(main, 400).kv);
-    assert.deepEqual(cache.get(main, 0), place < mains.length - 64 ? undefined : views[place]);
+  for (const [index, main] of mains.entries()) {
+    assert.deepEqual(views[index], changeOf(main, 400).kv);
+    assert.deepEqual(cache.get(main, 0), index < mains.length - 64 ? undefined : views[index]);
     // One of these has the same hash.
     for (let sub = 1; sub < 300; sub++) assert.equal(cache.get(main, sub), undefined);
   }

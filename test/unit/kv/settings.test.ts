@@ -8,8 +8,8 @@ import { Member } from '../../../src/rpc/generated/raftkv.store.js';
 /** Members with the ids 1, 2, ... that have not started yet. */
 function clusterOf(voters: number, learners = 0) {
   const record = (fields: Partial<Member>) => Member.decode(Member.encode(fields));
-  const records = Array.from({ length: voters + learners }, (_, place) =>
-    record({ id: BigInt(place + 1), isLearner: place >= voters, commandVersion: 4 }),
+  const records = Array.from({ length: voters + learners }, (_, index) =>
+    record({ id: BigInt(index + 1), isLearner: index >= voters, commandVersion: 4 }),
   );
   const table = new MemberTable(records, 4, readTimeline(emptyStateAt(1)));
   let number = 0;
@@ -20,7 +20,7 @@ function clusterOf(voters: number, learners = 0) {
   };
   /** Restarts the members in turn with these values of --voters. Returns each setting. */
   const restart = (...options: number[]) =>
-    options.map((votersOption, place) => start(place + 1, { votersOption }));
+    options.map((votersOption, index) => start(index + 1, { votersOption }));
   return { table, start, restart };
 }
 

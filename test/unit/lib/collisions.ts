@@ -30,8 +30,8 @@ function inverses(bits: number) {
 export function collidingStreamIds(count: number): number[] {
   const { product, shift } = inverses(32);
   const ids: number[] = [];
-  for (let place = 0n; ids.length < count; place++) {
-    const mixed = product(shift(product(shift(place << BUCKET_BITS, 16n), 2057n), 4n), 5n);
+  for (let counter = 0n; ids.length < count; counter++) {
+    const mixed = product(shift(product(shift(counter << BUCKET_BITS, 16n), 2057n), 4n), 5n);
     const id = Number(product(shift(mixed, 12n) + 1n, 2n ** 15n - 1n));
     if (id % 2 === 1 && id < 2 ** 31) ids.push(id);
   }
@@ -42,8 +42,8 @@ export function collidingStreamIds(count: number): number[] {
 export function collidingIds(count: number): bigint[] {
   const { product, shift } = inverses(64);
   const ids: bigint[] = [];
-  for (let place = 1n; ids.length < count; place++) {
-    const mixed = product(shift(product(shift(place << BUCKET_BITS, 22n), 65n), 11n), 21n);
+  for (let counter = 1n; ids.length < count; counter++) {
+    const mixed = product(shift(product(shift(counter << BUCKET_BITS, 22n), 65n), 11n), 21n);
     const id = product(shift(mixed, 31n) + 1n, 2n ** 18n - 1n);
     if (id < 2n ** 63n) ids.push(id);
   }
@@ -58,7 +58,7 @@ export async function assertLongKeysDoNotCollide(
   t: TestContext,
   run: (keys: readonly string[]) => Promise<void> | void,
 ): Promise<void> {
-  const keys = Array.from({ length: 10 }, (_, place) => String(place).padStart(16_400, 'k'));
+  const keys = Array.from({ length: 10 }, (_, index) => String(index).padStart(16_400, 'k'));
   const insertions = [t.mock.method(Map.prototype, 'set'), t.mock.method(Set.prototype, 'add')];
   await run(keys);
   const calls = insertions.flatMap(({ mock }): { arguments: unknown[] }[] => mock.calls);
@@ -69,7 +69,7 @@ export async function assertLongKeysDoNotCollide(
 /** Asserts that `run` needs about as much CPU time for colliding numbers as for others. */
 export async function assertNoSlower<T>(
   colliding: readonly T[],
-  ordinaryAt: (place: number) => T,
+  ordinaryAt: (index: number) => T,
   run: (numbers: readonly T[]) => Promise<void> | void,
 ): Promise<void> {
   const cpuMsFor = async (numbers: readonly T[]): Promise<number> => {
@@ -77,7 +77,7 @@ export async function assertNoSlower<T>(
     await run(numbers);
     return Math.round(process.cpuUsage(before).user / 1000);
   };
-  const ordinaryMs = await cpuMsFor(colliding.map((_, place) => ordinaryAt(place)));
+  const ordinaryMs = await cpuMsFor(colliding.map((_, index) => ordinaryAt(index)));
   const collidingMs = await cpuMsFor(colliding);
   assert.ok(collidingMs < 3 * ordinaryMs + 100, `${collidingMs} ms instead of ${ordinaryMs} ms`);
 }

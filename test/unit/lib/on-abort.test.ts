@@ -7,7 +7,7 @@ test('any number of callbacks share one event listener, which is removed with th
   const { signal } = new AbortController();
   const letGo = Array.from({ length: 20 }, () => onAbort(signal, () => undefined));
   assert.equal(getEventListeners(signal, 'abort').length, 1);
-  for (const one of letGo) one();
+  for (const release of letGo) release();
   assert.equal(getEventListeners(signal, 'abort').length, 0);
 });
 

@@ -48,7 +48,10 @@ async function listen(t: TestContext, onConnection: (socket: net.Socket) => void
 
 /** Connects to a server that does not listen itself. */
 async function connectTo(t: TestContext, server: net.Server): Promise<net.Socket> {
-  const socket = net.connect(await listen(t, (one) => server.emit('connection', one)), '127.0.0.1');
+  const socket = net.connect(
+    await listen(t, (accepted) => server.emit('connection', accepted)),
+    '127.0.0.1',
+  );
   t.after(() => socket.destroy());
   return socket;
 }
@@ -79,7 +82,9 @@ test('a TLS server uses the context that was set last', async (t) => {
 
 test('a TLS server reads the bytes that were put back into a socket', async (t) => {
   const server = tls.createServer({ ...identityOf('server'), handshakeTimeout: TIMEOUT_MS });
-  const port = await listen(t, (one) => peek(one, 5, () => server.emit('connection', one)));
+  const port = await listen(t, (accepted) =>
+    peek(accepted, 5, () => server.emit('connection', accepted)),
+  );
   const secure = await handshake(net.connect(port, '127.0.0.1'));
   assert.equal(secure.authorized, true);
   secure.destroy();

@@ -27,7 +27,7 @@ test('behaves like a Map while it grows, shrinks and is iterated', () => {
   fc.assert(
     fc.property(anyKeys, anySteps, (keys, steps) => {
       const run = (map: Map<number | bigint, number> | SeededMap<number | bigint, number>) => {
-        for (const [place, key] of keys.entries()) map.set(key, place);
+        for (const [index, key] of keys.entries()) map.set(key, index);
         const seen: unknown[] = [];
         const remaining = [...steps];
         for (const entry of map) {

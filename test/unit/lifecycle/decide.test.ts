@@ -87,8 +87,8 @@ test('an address is a load balancer when the replica at it has changed twice', (
 
 test('the first voters are the bootstrapper and replicas of other zones, in an odd number', () => {
   const proposal = [...'abcdef'];
-  const [own, ...others] = proposal.map((url, place): SurveyAnswer => {
-    return { ...empty(url), zone: 'xxyyzz'.charAt(place), proposal, bootstrapperId: 1n };
+  const [own, ...others] = proposal.map((url, index): SurveyAnswer => {
+    return { ...empty(url), zone: 'xxyyzz'.charAt(index), proposal, bootstrapperId: 1n };
   }) as [SurveyAnswer, ...SurveyAnswer[]];
   const votersOf = (voters: number) => {
     const decision = decideBeside({ ...SELF_MANAGED, voters }, others, { own });

@@ -114,8 +114,8 @@ test('the first three of five replicas bootstrap one cluster together', async ()
   assert.equal(replicas.started, 'abc');
   const bootstrapper = replicas.identities.get('a') as NewIdentity;
   assert.equal(bootstrapper.firstRevision, 1_700_000_000_000_000);
-  [...'abc'].forEach((url, place) => {
-    const memberId = bootstrapper.initialMembers[place]?.id;
+  [...'abc'].forEach((url, index) => {
+    const memberId = bootstrapper.initialMembers[index]?.id;
     assert.deepEqual(replicas.identities.get(url), { ...bootstrapper, memberId });
   });
   assert.match(replicas.reasonOf('d'), /^cluster \w+ is being bootstrapped by a, b, c;/);

@@ -198,7 +198,9 @@ test('a static member stops if added members have bootstrapped a cluster, unless
   assert.equal(await outcome([unaware], { own: extended }, policy), 'MEMBER_CANNOT_JOIN');
   assert.equal(await outcome([unaware], { own: shortened }, policy), 'stays');
 
-  const aware = member(2n, 'b', { members: members.map((one) => ({ ...one, name: 'started' })) });
+  const aware = member(2n, 'b', {
+    members: members.map((listed) => ({ ...listed, name: 'started' })),
+  });
   assert.equal(await outcome([aware], { own: extended }, policy), 'stays');
 });
 

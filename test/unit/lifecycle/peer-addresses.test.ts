@@ -16,7 +16,7 @@ function startClone(addedInLog: PeerAddress[] = []) {
   const updatedIds: bigint[] = [];
   const peerAddresses = () => [...members.slice(1), ...addedInLog];
   const record = (peer: PeerAddress): void => {
-    members = members.map((one) => (one.id === peer.id ? peer : one));
+    members = members.map((listed) => (listed.id === peer.id ? peer : listed));
     addresses.listed = peerAddresses();
   };
   const change = async ({ id, peerURLs }: PeerAddress) => {

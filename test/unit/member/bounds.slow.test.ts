@@ -79,7 +79,7 @@ test('keeps no results while it applies the rest of a batch of large commands', 
   for (let i = 0; i < count; i++) {
     member.propose(CommandKind.txn, request, {}, (_error, result) => {
       collectGarbage();
-      mostKept = Math.max(mostKept, results.filter((one) => one.deref()).length);
+      mostKept = Math.max(mostKept, results.filter((reference) => reference.deref()).length);
       results.push(new WeakRef(result!));
     });
   }

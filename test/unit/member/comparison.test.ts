@@ -30,8 +30,8 @@ const differing: readonly (readonly [
 
 test('finds the members that differ from a majority, or reports member 0', () => {
   for (const [what, hashes, clusterSize, members] of differing) {
-    const own = hashes.map((hash, place) => ({
-      memberId: BigInt(place + 1),
+    const own = hashes.map((hash, index) => ({
+      memberId: BigInt(index + 1),
       hash: { hash, compactRevision: 5, revision: 9 },
     }));
     assert.deepEqual(membersThatDiffer(own, clusterSize), members, what);

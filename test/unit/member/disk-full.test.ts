@@ -45,7 +45,9 @@ test('only a few rejected writes wait until the alarm is raised', async (t) => {
   );
   let waiting = 100;
   const puts = Array.from({ length: waiting }, () => put(member, 'key').finally(() => waiting--));
-  const rejected = Promise.all(puts.map((one) => assert.rejects(one, { code: 'KV_NO_SPACE' })));
+  const rejected = Promise.all(
+    puts.map((pendingPut) => assert.rejects(pendingPut, { code: 'KV_NO_SPACE' })),
+  );
   await settle();
   const waited = waiting;
   disk.writes = 'succeed';

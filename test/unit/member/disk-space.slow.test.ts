@@ -51,9 +51,9 @@ async function startCluster(
   for (const memberId of IDS) {
     const home = await memberHome(t, IDS);
     const options = { memberId, name: `m${memberId}`, reserveBytes: RESERVE_BYTES };
-    const one = await home.start(transport, options, { peerClient });
-    members.set(memberId, one.member);
-    started.push(one);
+    const running = await home.start(transport, options, { peerClient });
+    members.set(memberId, running.member);
+    started.push(running);
   }
   await until('the incarnation is published', () =>
     started.every(({ member }) => member.isPublished),

@@ -62,7 +62,9 @@ test('when twelve of fifteen replicas stop at once, the voters change first, and
   await deployment.stop(voters);
   await sim.finish('the stops', Promise.all(stopped));
   await deployment.untilVoters(staying, 12, 0);
-  const areJoint = committedChanges.slice(before).map((one) => !!one.configuration.outgoingVoters);
+  const areJoint = committedChanges
+    .slice(before)
+    .map((change) => !!change.configuration.outgoingVoters);
   assert.equal(areJoint.filter(Boolean).length, 1);
   assert.ok(areJoint.indexOf(true) < 4, `${areJoint.indexOf(true)} changes came first`);
 });

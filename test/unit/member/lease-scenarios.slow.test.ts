@@ -284,7 +284,7 @@ suite('leases of a cluster', () => {
     // A follower has answered the revocation, so the leader must not renew the lease.
     await world.do(world.member(follower).leases.revoke(id));
     const renewals = Promise.all(
-      [77n, id].map((one) => world.member(follower).leases.keepAlive(one)),
+      [77n, id].map((leaseId) => world.member(follower).leases.keepAlive(leaseId)),
     );
     await world.sim.pass(1_000);
     finish();

@@ -116,7 +116,7 @@ test('limits the number of concurrent long reads, and answers all of them', asyn
   const callers = Array.from({ length: 3 * MAX_LONG_READS }, () => new Caller());
   for (const caller of callers) ask(member, caller, answers);
   // Cancels half of the calls, both running and waiting ones.
-  for (const [place, caller] of callers.entries()) caller.isCancelled = place % 2 === 0;
+  for (const [index, caller] of callers.entries()) caller.isCancelled = index % 2 === 0;
   await until('the others are answered', () => answers.length === callers.length / 2);
   // A later read starts, so all earlier ones were released. It waits while its caller has no space.
   const late = new Caller();

@@ -325,8 +325,8 @@ test('a repair completes a restore in the log, and descends from its timeline', 
   ];
   await withMember(async (disk) => {
     const member = await openMemberDisk(options(OLD), disk);
-    const entries = commands.map(([kind, request], place) =>
-      makeEntry(4 + place, 5, encodeCommand(kind, 1, 4 + place, request), null),
+    const entries = commands.map(([kind, request], offset) =>
+      makeEntry(4 + offset, 5, encodeCommand(kind, 1, 4 + offset, request), null),
     );
     await member.raftStore.save({ hardState: { currentTerm: 6, votedFor: 2n }, entries });
     await member.close();

@@ -36,7 +36,8 @@ export class Deployment {
     await sim.electAny();
     await deployment.untilReady(sim.members);
     // These initial members begin as members that are managed manually.
-    const isAnnounced = ({ serving }: Host) => serving?.members().every((one) => one.management);
+    const isAnnounced = ({ serving }: Host) =>
+      serving?.members().every((member) => member.management);
     if (options) await sim.until('announcements', () => sim.members.every(isAnnounced));
     await deployment.add(replicas - sim.members.length);
     return deployment;

@@ -155,7 +155,8 @@ for (const [title, text, expected, voters = 3] of [
 
 const failureTolerance = (voters: readonly ObservedMember[]) =>
   voters.filter(({ isHealthy }) => isHealthy).length - Math.floor(voters.length / 2) - 1;
-const votersOf = (members: readonly ObservedMember[]) => members.filter((one) => !one.isLearner);
+const votersOf = (members: readonly ObservedMember[]) =>
+  members.filter((member) => !member.isLearner);
 
 const anyMembers = fc
   .array(
@@ -178,7 +179,7 @@ test('a change leads to an odd number of voters, keeps the tolerance, and is the
       assert.equal(wanted.length % 2, 1);
       const before = votersOf(members);
       if (before.length <= setting) assert.ok(failureTolerance(wanted) >= failureTolerance(before));
-      const after = members.map((one) => ({ ...one, isLearner: !wanted.includes(one) }));
+      const after = members.map((member) => ({ ...member, isLearner: !wanted.includes(member) }));
       assert.equal(namesOf(wantedOf(after, setting)), namesOf(wanted));
     }),
     { numRuns: 300 },
@@ -208,6 +209,6 @@ for (const [title, text, expected] of [
 ] as const) {
   test(`the leader ${title}`, () => {
     const members = membersOf(text);
-    assert.equal(namesOf(members.filter((one) => removalReason(one, members))), expected);
+    assert.equal(namesOf(members.filter((member) => removalReason(member, members))), expected);
   });
 }

@@ -19,7 +19,7 @@ const MIB = 1024 * 1024;
 const TOO_COSTLY = { code: 'KV_TXN_TOO_COSTLY' };
 const CALL = { budget: { ...MEMBER_BUDGET, owner: new Owner('', '10.0.0.1', 1) } };
 const ALL = { key: 'k', rangeEnd: 'l' };
-const times = <T>(count: number, make: (place: number) => T): T[] =>
+const times = <T>(count: number, make: (index: number) => T): T[] =>
   Array.from({ length: count }, (_, i) => make(i));
 const copies = (count: number): RequestOp[] =>
   times(count, (i) => putOp(`k${i}`, { ignoreValue: true, value: Buffer.alloc(0) }));

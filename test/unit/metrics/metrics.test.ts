@@ -18,7 +18,7 @@ import { DASHBOARD_QUERIES, RULES } from './shipped.js';
 
 test('writes values, labels and histograms in the format of Prometheus', () => {
   const times = new Histogram(exponentialBounds(0.5, 2, 3));
-  for (const figure of [0.25, 0.5, 0.75, 4]) times.observe(figure);
+  for (const value of [0.25, 0.5, 0.75, 4]) times.observe(value);
   const text = formatMetrics({
     calls_total: counter('Calls.', 41),
     left_out: gauge('Has no value.', null),
@@ -165,7 +165,7 @@ test('the compose file starts the members without a profile and mounts only file
   const plain = Object.keys(services).filter((name) => services[name]?.profiles === undefined);
   assert.deepEqual(plain, ['raftkv1', 'raftkv2', 'raftkv3']);
   for (const { volumes } of Object.values(services)) {
-    for (const volume of volumes.filter((one) => one.startsWith('.'))) {
+    for (const volume of volumes.filter((mount) => mount.startsWith('.'))) {
       statSync(volume.split(':')[0] ?? '');
     }
   }

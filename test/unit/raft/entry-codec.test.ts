@@ -86,9 +86,9 @@ test('rejects a truncated configuration', () => {
 
 test('detects any single flipped bit', () => {
   fc.assert(
-    fc.property(anyEntries, fc.nat(), (entries, place) => {
+    fc.property(anyEntries, fc.nat(), (entries, position) => {
       const bytes = Buffer.from(encodeRecords(entries));
-      const bit = place % (8 * bytes.length);
+      const bit = position % (8 * bytes.length);
       bytes.writeUInt8(bytes.readUInt8(bit >> 3) ^ (1 << (bit & 7)), bit >> 3);
       assert.throws(() => decodeRecords(bytes), CorruptRecordError);
     }),
@@ -97,9 +97,9 @@ test('detects any single flipped bit', () => {
 
 test('detects truncation within a record', () => {
   fc.assert(
-    fc.property(anyEntries, fc.nat(), (entries, place) => {
+    fc.property(anyEntries, fc.nat(), (entries, position) => {
       const bytes = encodeRecords(entries);
-      const length = place % bytes.length;
+      const length = position % bytes.length;
       const ends = new Set([0]);
       let end = 0;
       for (const { record } of entries) ends.add((end += record.length));

@@ -216,9 +216,9 @@ test('keeps the term history through compactions, installations and restarts', a
     (changed: SnapshotMarker) => store.install(changed, true),
     (changed: SnapshotMarker) => store.install(changed, false),
   ];
-  for (const [place, change] of changes.entries()) {
-    const termHistory = [{ index: 1, term: 1, checksum: -place - 1 }];
-    await change({ ...marker(8 + place, 1), termHistory });
+  for (const [position, change] of changes.entries()) {
+    const termHistory = [{ index: 1, term: 1, checksum: -position - 1 }];
+    await change({ ...marker(8 + position, 1), termHistory });
     await store.close();
     store = await RaftStoreOnDisk.open(disk);
     assert.deepEqual((await store.load()).snapshot.termHistory, termHistory);

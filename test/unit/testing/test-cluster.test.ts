@@ -189,8 +189,8 @@ test('five members tolerate two failures, and a single member works alone', asyn
   five.crash('n2');
   await five.settle();
   await five.run(five.coordinator(4).put('a', 'b'));
-  await using one = await testCluster({ members: 1 });
-  await one.run(one.coordinator('n1').put('a', 'b'));
+  await using single = await testCluster({ members: 1 });
+  await single.run(single.coordinator('n1').put('a', 'b'));
 });
 
 test('invalid calls are rejected with a clear message', async () => {

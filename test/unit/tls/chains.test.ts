@@ -70,7 +70,7 @@ function tlsOf({ sent, trusted = [root], revoked = [], hostnames = [] }: Setup) 
   const file = (text: string) => named(files.write(`${fileCount++}.pem`, text));
   const bundle = (all: Certificates) => file(all.map(({ cert }) => cert).join(''));
   const [cert, key] = [bundle(sent), file(sent[0].keyPem)];
-  const serials = revoked.map((one) => new X509Certificate(one.cert).serialNumber);
+  const serials = revoked.map((certificate) => new X509Certificate(certificate.cert).serialNumber);
   const plan = {
     cert,
     key,

@@ -8,10 +8,10 @@ import { HandshakeQueue } from '../../../src/tls/listeners.js';
 test('connections that have closed take no turn from those that wait', async () => {
   const queue = new HandshakeQueue();
   const begun: number[] = [];
-  const sockets = Array.from({ length: 100 }, (_, place) => {
+  const sockets = Array.from({ length: 100 }, (_, index) => {
     const socket = new PassThrough();
     socket.write(Buffer.from([0x16, 3, 1, 0, 1, 0]));
-    queue.add(socket as unknown as Socket, () => begun.push(place));
+    queue.add(socket as unknown as Socket, () => begun.push(index));
     return socket;
   });
   for (const socket of sockets.slice(0, 98)) socket.destroy();

@@ -35,9 +35,9 @@ function calling(t: TestContext, url: string, secret: PeerSecret | null): TestMe
 
 /** On a busy machine, other attempts may fail with a timeout. */
 async function logs(member: TestMember, expected: RegExp): Promise<void> {
-  await until('it logs the reason', () => member.reasons.some((one) => expected.test(one))).catch(
-    () => assert.fail(`expected ${String(expected)}, found: ${member.reasons.join('; ')}`),
-  );
+  await until('it logs the reason', () =>
+    member.reasons.some((reason) => expected.test(reason)),
+  ).catch(() => assert.fail(`expected ${String(expected)}, found: ${member.reasons.join('; ')}`));
 }
 
 for (const secret of [null, SECRET]) {

@@ -186,7 +186,7 @@ test('does not connect to a peer whose certificate is in one of its lists, even 
 test('members with a revocation list talk although their chains are irregular', async (t) => {
   const intermediate = new Authority('intermediate', authority);
   const second = new Authority('second', intermediate);
-  t.after(() => [intermediate, second].forEach((one) => one.remove()));
+  t.after(() => [intermediate, second].forEach((issuer) => issuer.remove()));
   const withChain = (name: string) => {
     const pair = second.issue(name);
     second.write(`${name}.crt`, readFileSync(pair.cert, 'utf8') + intermediate.pem + second.pem);

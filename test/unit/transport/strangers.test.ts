@@ -18,10 +18,10 @@ test('a caller that has not introduced itself cannot send a large compressed mes
   const url = await new TestMember(t, PEER).listen(knowing(ME));
   const stranger = await connectRaw(new URL(url).host);
   const bomb = message(gzipSync(Buffer.alloc(10_000_000)), 1);
-  for (const [place, { path }] of [Stream, DescribeCluster].entries()) {
-    const id = 2 * place + 1;
+  for (const [index, { path }] of [Stream, DescribeCluster].entries()) {
+    const id = 2 * index + 1;
     const call = [openCall(id, path, ['grpc-encoding', 'gzip']), frame(DATA, 0, id, bomb)];
-    stranger.send(...(place === 0 ? [opening, ...call] : call));
+    stranger.send(...(index === 0 ? [opening, ...call] : call));
     const { status, message: text } = await stranger.outcome(id);
     assert.deepEqual([status, /larger than max/.test(text)], [Status.RESOURCE_EXHAUSTED, true]);
   }

@@ -28,8 +28,8 @@ const workers = new Map<string, PodWorker>();
 export const failures: string[] = [];
 
 export async function startNodes(): Promise<void> {
-  for (const [place, zone] of ZONES.entries()) {
-    const name = `node${place}`;
+  for (const [index, zone] of ZONES.entries()) {
+    const name = `node${index}`;
     const labels = { 'kubernetes.io/hostname': name, 'topology.kubernetes.io/zone': zone };
     const allocatable = { cpu: '1000', memory: '1Ti', pods: '100' };
     await api.send('POST', '/api/v1/nodes', {

@@ -48,7 +48,7 @@ function readyEndpoints(service: Service) {
 }
 
 const readyAddresses = (service: Service) =>
-  readyEndpoints(service).flatMap((one) => one.addresses);
+  readyEndpoints(service).flatMap((endpoint) => endpoint.addresses);
 
 function publish(): void {
   const { records } = sandbox.dns;

@@ -52,8 +52,8 @@ test('a caller that disconnects either learns nothing or has its guess counted',
   await logIn('root', 'pässword');
   await new Promise(setImmediate);
   const calls = [from(1), from(2), from(3)];
-  const outcomes = ['first', 'pässword', 'second'].map((guess, place) =>
-    logIn('root', guess, calls[place]),
+  const outcomes = ['first', 'pässword', 'second'].map((guess, index) =>
+    logIn('root', guess, calls[index]),
   );
   for (const call of calls) call.cancel();
   assert.deepEqual(await Promise.all(outcomes), [

@@ -46,7 +46,7 @@ test('checks of unknown tokens share a linearizable read, but never one that beg
   const tokens = new SimpleTokens(member);
   const verify = async (port: number) =>
     tokens.verify('other', new TestCall({ peerAddress: `10.0.0.1:${port}` }));
-  await Promise.all(Array.from({ length: 1_000 }, (_, place) => verify(place % 10)));
+  await Promise.all(Array.from({ length: 1_000 }, (_, index) => verify(index % 10)));
   assert.equal(mock.callCount(), 2);
   await verify(1);
   assert.equal(mock.callCount(), 3);

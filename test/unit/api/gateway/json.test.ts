@@ -98,7 +98,7 @@ test('rejects JSON that would take too long, and values that are too deep or too
 test('a request is parsed in the same way as by another protobuf implementation', () => {
   const method = protoMethods.get('/etcdserverpb.KV/Txn');
   assert.ok(method);
-  const bytes = fc.uint8Array({ maxLength: 4 }).map((one) => Buffer.from(one));
+  const bytes = fc.uint8Array({ maxLength: 4 }).map((array) => Buffer.from(array));
   const put = fc.record({
     key: bytes,
     value: bytes,
@@ -111,8 +111,8 @@ test('a request is parsed in the same way as by another protobuf implementation'
   });
   const compare = fc.record({ target: fc.constant('LEASE'), key: bytes, lease: fc.constant('0') });
   const operation = fc.oneof(
-    put.map((one) => ({ request_put: one })),
-    range.map((one) => ({ request_range: one })),
+    put.map((request) => ({ request_put: request })),
+    range.map((request) => ({ request_range: request })),
   );
   const inBase64 = (_key: string, value: unknown) =>
     (value as { type?: string } | null)?.type === 'Buffer'
@@ -133,9 +133,9 @@ test('a request is parsed in the same way as by another protobuf implementation'
 test('converts a large message in pieces, and answers others between them', async () => {
   const method = protoMethods.get('/etcdserverpb.KV/Txn');
   assert.ok(method);
-  const kvs = Array.from({ length: 20_000 }, (_, place) => ({
-    key: Buffer.from(`key-${place}`),
-    version: place + 1,
+  const kvs = Array.from({ length: 20_000 }, (_, index) => ({
+    key: Buffer.from(`key-${index}`),
+    version: index + 1,
   }));
   const range = { header: { revision: 7 }, kvs, more: true, count: 10_000 };
   const responses = [{ response_range: range }, { response_put: {} }, { response_range: { kvs } }];

@@ -226,15 +226,15 @@ test('accepts only the configured TLS versions and cipher suites', async () => {
   });
   assert.equal(typeof version, 'string');
   const ciphers = 'ECDHE-ECDSA-AES256-GCM-SHA384';
-  const one = await secured({
+  const oneCipher = await secured({
     rules: { ciphers, maxVersion: 'TLSv1.2' },
     requiresClientCertificate: false,
   });
   assert.equal(
-    typeof (await handshake(one.port, { ciphers: 'ECDHE-ECDSA-AES128-GCM-SHA256' })),
+    typeof (await handshake(oneCipher.port, { ciphers: 'ECDHE-ECDSA-AES128-GCM-SHA256' })),
     'string',
   );
-  const same = await handshake(one.port, {});
+  const same = await handshake(oneCipher.port, {});
   assert.equal(same instanceof Object && same.getCipher().name, ciphers);
 });
 

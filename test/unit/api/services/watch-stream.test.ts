@@ -112,14 +112,14 @@ test('splits large responses only for watches with the option fragment', async (
       sizes
         .slice(0, -1)
         .every(
-          (size, place) => size < FRAGMENT_BYTES || pieces.at(-1 - place)?.events?.length === 1,
+          (size, index) => size < FRAGMENT_BYTES || pieces.at(-1 - index)?.events?.length === 1,
         ),
   );
   pieces.reverse();
   assert.ok(pieces.length > 4);
   assert.deepEqual(
     pieces.map(({ fragment }) => fragment ?? false),
-    pieces.map((_piece, place) => place < pieces.length - 1),
+    pieces.map((_piece, index) => index < pieces.length - 1),
   );
   assert.deepEqual(
     pieces.flatMap(({ events = [] }) => events),
@@ -154,15 +154,15 @@ test('repeated progress requests do not check all watches each time', async () =
   let looks = 0;
   const watch = member.watch.bind(member);
   member.watch = (request, listener) => {
-    const one = watch(request, listener);
-    const isCaughtUp = (): boolean => ++looks > 0 && one.isCaughtUp;
+    const opened = watch(request, listener);
+    const isCaughtUp = (): boolean => ++looks > 0 && opened.isCaughtUp;
     return {
       syncedRevision: 0,
       get isCaughtUp() {
         return isCaughtUp();
       },
-      resume: () => one.resume(),
-      cancel: () => one.cancel(),
+      resume: () => opened.resume(),
+      cancel: () => opened.cancel(),
     };
   };
   for (let i = 0; i < 100; i++) create({});
@@ -314,10 +314,10 @@ test('sends the fragments of a large revision as the client reads, with nothing 
   ask({ progress_request: {} });
   member.catchUp();
   responses.push(...stream.responses());
-  for (const [place, { fragment, watch_id }] of responses.entries()) {
+  for (const [index, { fragment, watch_id }] of responses.entries()) {
     if (fragment) {
       assert.deepEqual(
-        [responses[place + 1]?.watch_id, responses[place + 1]?.created],
+        [responses[index + 1]?.watch_id, responses[index + 1]?.created],
         [watch_id, undefined],
       );
     }
@@ -479,7 +479,7 @@ test('cancels a watch without fragment if a revision is too large for one respon
 test('watch ids that collide in a Map take no more time than others', () =>
   assertNoSlower(
     collidingIds(12_000),
-    (place) => BigInt(place + 1),
+    (index) => BigInt(index + 1),
     async (ids) => {
       const { member, create } = await watchedMember();
       for (const id of ids) create({ watch_id: String(id) });

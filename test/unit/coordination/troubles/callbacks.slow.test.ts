@@ -59,43 +59,51 @@ function badValue(call: Promise<unknown>): Promise<string> {
 
 /** The errors of these callbacks go to the log. */
 const BACKGROUND: Record<string, Use> = {
-  async 'the work of job'(one, callback, { clock }) {
-    const job = one.job('name', SCHEDULE, callback);
+  async 'the work of job'(coordinator, callback, { clock }) {
+    const job = coordinator.job('name', SCHEDULE, callback);
     await clock.run(1_500);
     return (await job.status()).lastFailure?.error ?? '';
   },
-  'the work of lead': async (one, callback) => one.lead('name', callback),
-  'the work of assign': async (one, callback) => one.assign('name', ['item'], callback),
-  async 'work that is told to stop'(one, callback, { clock }) {
-    const candidate = one.lead('name', ({ signal }) => clock.sleep(9_000, signal).then(callback));
+  'the work of lead': async (coordinator, callback) => coordinator.lead('name', callback),
+  'the work of assign': async (coordinator, callback) =>
+    coordinator.assign('name', ['item'], callback),
+  async 'work that is told to stop'(coordinator, callback, { clock }) {
+    const candidate = coordinator.lead('name', ({ signal }) =>
+      clock.sleep(9_000, signal).then(callback),
+    );
     await clock.run(0);
     await candidate.close();
   },
-  'onError of job': async (one, onError) => one.job('name', SCHEDULE, fail, { onError }),
-  'onError of lead': async (one, onError) => one.lead('name', fail, { onError }),
-  'onError of assign': async (one, onError) => one.assign('name', ['item'], fail, { onError }),
-  onUnreadable: (one, onUnreadable) =>
-    one.namespace('', { codec: json() }).mirror('', { onUnreadable }),
-  async onChange(one, callback) {
-    (await one.mirror('')).onChange(callback);
-    await one.put('key', '');
+  'onError of job': async (coordinator, onError) =>
+    coordinator.job('name', SCHEDULE, fail, { onError }),
+  'onError of lead': async (coordinator, onError) => coordinator.lead('name', fail, { onError }),
+  'onError of assign': async (coordinator, onError) =>
+    coordinator.assign('name', ['item'], fail, { onError }),
+  onUnreadable: (coordinator, onUnreadable) =>
+    coordinator.namespace('', { codec: json() }).mirror('', { onUnreadable }),
+  async onChange(coordinator, callback) {
+    (await coordinator.mirror('')).onChange(callback);
+    await coordinator.put('key', '');
   },
-  async onStale(one, onStale, { clock }) {
-    await one.mirror('', { onStale });
+  async onStale(coordinator, onStale, { clock }) {
+    await coordinator.mirror('', { onStale });
     clock.tick(60_000);
   },
 };
 
 /** The library does not await these callbacks, so it reports only what they throw. */
 const SYNCHRONOUS: Record<string, Use> = {
-  'a schedule': async (one, callback) => one.job('name', callback, fail),
-  encode: (one, encode) =>
-    badValue(one.namespace('', { codec: { ...text, encode } }).put('key', '')),
-  decode: (one, decode) => badValue(one.namespace('', { codec: { ...text, decode } }).get('key')),
-  'decode in a mirror': (one, decode) =>
-    one.namespace('', { codec: { ...text, decode } }).mirror(''),
-  'a schema': (one, validate) =>
-    badValue(one.namespace('', { codec: { '~standard': { version: 1, validate } } }).put('key', 1)),
+  'a schedule': async (coordinator, callback) => coordinator.job('name', callback, fail),
+  encode: (coordinator, encode) =>
+    badValue(coordinator.namespace('', { codec: { ...text, encode } }).put('key', '')),
+  decode: (coordinator, decode) =>
+    badValue(coordinator.namespace('', { codec: { ...text, decode } }).get('key')),
+  'decode in a mirror': (coordinator, decode) =>
+    coordinator.namespace('', { codec: { ...text, decode } }).mirror(''),
+  'a schema': (coordinator, validate) =>
+    badValue(
+      coordinator.namespace('', { codec: { '~standard': { version: 1, validate } } }).put('key', 1),
+    ),
   async 'a logger'(_one, callback, { join }) {
     const { coordinator } = join({ logger: { warn: callback, error: callback } });
     coordinator.lead('name', callback);
@@ -104,12 +112,12 @@ const SYNCHRONOUS: Record<string, Use> = {
 
 /** The caller receives what these callbacks throw. */
 const AWAITED: Record<string, Use> = {
-  withLock: (one, callback) => one.withLock('name', callback),
-  withPermit: (one, callback) => one.semaphore('name', 2).withPermit(callback),
-  withRead: (one, callback) => one.readWriteLock('name').withRead(callback),
-  withWrite: (one, callback) => one.readWriteLock('name').withWrite(callback),
-  once: (one, callback) => one.once('name', callback),
-  update: (one, callback) => one.update('key', callback),
+  withLock: (coordinator, callback) => coordinator.withLock('name', callback),
+  withPermit: (coordinator, callback) => coordinator.semaphore('name', 2).withPermit(callback),
+  withRead: (coordinator, callback) => coordinator.readWriteLock('name').withRead(callback),
+  withWrite: (coordinator, callback) => coordinator.readWriteLock('name').withWrite(callback),
+  once: (coordinator, callback) => coordinator.once('name', callback),
+  update: (coordinator, callback) => coordinator.update('key', callback),
 };
 
 const ENDINGS = {

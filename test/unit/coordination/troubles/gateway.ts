@@ -104,10 +104,10 @@ export class Gateway {
   }
 }
 
-function track<T extends NodeJS.EventEmitter>(open: Set<T>, one: T): void {
-  open.add(one);
+function track<T extends NodeJS.EventEmitter>(open: Set<T>, emitter: T): void {
+  open.add(emitter);
   // The errors are the resets that the test has asked for.
-  one.on('error', () => undefined).on('close', () => open.delete(one));
+  emitter.on('error', () => undefined).on('close', () => open.delete(emitter));
 }
 
 function readMessages(stream: ServerHttp2Stream, onMessage: (message: Buffer) => void): void {

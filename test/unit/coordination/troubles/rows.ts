@@ -141,7 +141,7 @@ const background = (start: BackgroundRow['start']): BackgroundRow => ({
 });
 
 function closing(open: (stage: Stage) => Promise<{ close(): Promise<void> }>): EndRow {
-  return { kind: 'end', prepare: (stage) => open(stage).then((one) => () => one.close()) };
+  return { kind: 'end', prepare: (stage) => open(stage).then((handle) => () => handle.close()) };
 }
 
 function keepController(stage: Stage): AbortController {
@@ -347,7 +347,7 @@ const coordinator: Rows<api.Coordinator> = {
     })),
   },
   register: {
-    call: acquisition((one, options) => one.register('name', '', options)),
+    call: acquisition((caller, options) => caller.register('name', '', options)),
     open: background(async (stage) => {
       const registration = await register(stage);
       let value = 'old';
@@ -360,8 +360,8 @@ const coordinator: Rows<api.Coordinator> = {
       };
     }),
   },
-  lock: lockRows((one, options) => one.lock('name', options)),
-  tryLock: acquisition((one, options) => one.tryLock('name', options)),
+  lock: lockRows((caller, options) => caller.lock('name', options)),
+  tryLock: acquisition((caller, options) => caller.tryLock('name', options)),
   withLock: {
     call: work(({ coordinator }, options, run) => coordinator.withLock('name', run, options)),
     waiting: waiting('name/1', '', ({ coordinator }, options) =>
@@ -416,15 +416,15 @@ const counter: Rows<api.Counter> = {
 };
 
 const semaphore: Rows<api.Semaphore> = {
-  acquire: lockRows((one, options) => one.semaphore('name', 5).acquire(options)),
+  acquire: lockRows((caller, options) => caller.semaphore('name', 5).acquire(options)),
   withPermit: work(({ coordinator }, options, run) =>
     coordinator.semaphore('name', 5).withPermit(run, options),
   ),
 };
 
 const readWriteLock: Rows<api.ReadWriteLock> = {
-  read: lockRows((one, options) => one.readWriteLock('name').read(options)),
-  write: lockRows((one, options) => one.readWriteLock('name').write(options)),
+  read: lockRows((caller, options) => caller.readWriteLock('name').read(options)),
+  write: lockRows((caller, options) => caller.readWriteLock('name').write(options)),
   withRead: work(({ coordinator }, options, run) =>
     coordinator.readWriteLock('name').withRead(run, options),
   ),
@@ -470,7 +470,8 @@ const map: Rows<Omit<api.LiveMap<string>, keyof ReadonlyMap<string, string>>> = 
 const registration: Rows<api.Registration> = {
   update: {
     kind: 'call',
-    prepare: (stage) => register(stage).then((one) => (options) => one.update('new', options)),
+    prepare: (stage) =>
+      register(stage).then((registered) => (options) => registered.update('new', options)),
     effects: hasNewValue,
     isRepeatable: true,
   },
@@ -478,11 +479,14 @@ const registration: Rows<api.Registration> = {
 };
 
 const job: Rows<api.Job> = {
-  status: jobCall((one, options) => one.status(options)),
-  runNow: { ...jobCall((one, options) => one.runNow(options)), effects: pendingTicks },
-  retry: { ...jobCall((one, options) => one.retry(new Date(0), options)), effects: pendingTicks },
+  status: jobCall((handle, options) => handle.status(options)),
+  runNow: { ...jobCall((handle, options) => handle.runNow(options)), effects: pendingTicks },
+  retry: {
+    ...jobCall((handle, options) => handle.retry(new Date(0), options)),
+    effects: pendingTicks,
+  },
   remove: {
-    ...jobCall((one, options) => one.remove(options)),
+    ...jobCall((handle, options) => handle.remove(options)),
     effects: async (stage) => Number((await versionOf(stage, CURSOR)) === 0),
   },
   close: closing(idleJob),
@@ -562,8 +566,8 @@ const client: Rows<RemoteClient> = {
 function flatten(name: string, tree: object | string): [string, Row][] {
   if (typeof tree === 'string') return [];
   if ('kind' in tree) return [[name, tree as Row]];
-  return Object.entries(tree).flatMap(([part, one]) =>
-    flatten(name ? `${name}.${part}` : part, one as object | string),
+  return Object.entries(tree).flatMap(([part, subtree]) =>
+    flatten(name ? `${name}.${part}` : part, subtree as object | string),
   );
 }
 

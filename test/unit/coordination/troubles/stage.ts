@@ -106,7 +106,9 @@ export class Stage {
   /** @param mayExpire whether a trouble may have kept the application from deleting its keys */
   async assertNothingLeft(mayExpire: boolean): Promise<void> {
     const { channel, clock, store } = this;
-    await this.run(Promise.all(this.#resources.map(async (one) => one[Symbol.asyncDispose]())));
+    await this.run(
+      Promise.all(this.#resources.map(async (resource) => resource[Symbol.asyncDispose]())),
+    );
     const hasNoLeasedKeys = async () => {
       const { kvs } = await store.client.get('name', { rangeEnd: 'namf' });
       return kvs.every(({ lease }) => lease === 0n);

@@ -29,7 +29,7 @@ test('many watches receive concurrent small puts together, and a few one by one'
     for (const { received, batches } of listeners) {
       assert.deepEqual(
         received,
-        Array.from({ length: 100 }, (_, place) => `${place + 2}+k`),
+        Array.from({ length: 100 }, (_, index) => `${index + 2}+k`),
       );
       assert.ok(count === MANY ? batches.length < 50 : batches.length === 100, `${batches.length}`);
     }
@@ -84,7 +84,7 @@ test('a watch that begins or is slow among joined puts receives each of its even
 
 test('large values and large previous values do not add up in one notification', async (t) => {
   const { member } = await watched(t, MANY);
-  const keys = Array.from({ length: 12 }, (_, place) => `large/${place}`);
+  const keys = Array.from({ length: 12 }, (_, index) => `large/${index}`);
   for (const key of keys) await put(member, key, Buffer.alloc(300_000));
   const sizes: number[] = [];
   let count = 0;

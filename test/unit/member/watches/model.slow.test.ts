@@ -173,7 +173,7 @@ class WatchSimulation {
   /** @param isApplied false: another member applies it, and it arrives in a snapshot */
   write(writes: readonly Write[], isApplied = true): void {
     const revision = this.driver.machine.revision + 1;
-    const operations = writes.map((one) => this.#perform(one, revision));
+    const operations = writes.map((write) => this.#perform(write, revision));
     this.driver.apply(CommandKind.txn, TxnRequest.encode({ success: operations }));
     if (isApplied) this.hub.onApplied();
     while (this.hub.isNotifying) {
@@ -198,12 +198,14 @@ class WatchSimulation {
       return { request: { case: 'requestPut', value: request } } as const;
     }
     const { key: from, rangeEnd } = write;
-    for (const [one, before] of [...this.#now].sort(([a], [b]) => (a < b ? -1 : 1))) {
+    for (const [storedKey, before] of [...this.#now].sort(([a], [b]) => (a < b ? -1 : 1))) {
       const isMeant =
-        rangeEnd === '' ? one === from : one >= from && (rangeEnd === '\0' || one < rangeEnd);
+        rangeEnd === ''
+          ? storedKey === from
+          : storedKey >= from && (rangeEnd === '\0' || storedKey < rangeEnd);
       if (!isMeant) continue;
-      this.facts.push({ revision, key: one, value: null, before });
-      this.#now.delete(one);
+      this.facts.push({ revision, key: storedKey, value: null, before });
+      this.#now.delete(storedKey);
     }
     const request = DeleteRangeRequest.decode(DeleteRangeRequest.encode({ key: from, rangeEnd }));
     return { request: { case: 'requestDeleteRange', value: request } } as const;
@@ -223,14 +225,14 @@ class WatchSimulation {
       watch.resume();
     }
     while (this.hub.hasWork) this.hub.catchUp();
-    for (const one of this.readers) {
-      if (!one.isCancelled) this.#judge(one.reader, one.watch.isCaughtUp);
+    for (const watcher of this.readers) {
+      if (!watcher.isCancelled) this.#judge(watcher.reader, watcher.watch.isCaughtUp);
     }
   }
 
   #judge({ request, from, received, compactedAt }: Reader, isCaughtUp: boolean): void {
     const end = compactedAt === null ? Infinity : (received.at(-1)?.revision ?? 0);
-    const wanted = this.facts.filter(({ revision, key: one, value }) => {
+    const wanted = this.facts.filter(({ revision, key: factKey, value }) => {
       if (
         revision < from ||
         revision > end ||
@@ -238,14 +240,14 @@ class WatchSimulation {
       ) {
         return false;
       }
-      if (request.rangeEnd === '') return one === request.key;
-      return one >= request.key && (request.rangeEnd === '\0' || one < request.rangeEnd);
+      if (request.rangeEnd === '') return factKey === request.key;
+      return factKey >= request.key && (request.rangeEnd === '\0' || factKey < request.rangeEnd);
     });
     const bare = (facts: readonly Fact[]) =>
-      facts.map(({ revision, key: one, value }) => `${revision} ${one} ${value}`);
+      facts.map(({ revision, key: factKey, value }) => `${revision} ${factKey} ${value}`);
     assert.deepEqual(bare(received), bare(wanted));
-    for (const [position, { before, key: one, revision }] of received.entries()) {
-      const asItWas = this.#valueAt(one, revision - 1);
+    for (const [position, { before, key: eventKey, revision }] of received.entries()) {
+      const asItWas = this.#valueAt(eventKey, revision - 1);
       const isCreation = wanted[position]?.value !== null && asItWas === null;
       if (!request.prevKv || isCreation) {
         assert.equal(before, null);
@@ -262,9 +264,10 @@ class WatchSimulation {
     );
   }
 
-  #valueAt(one: string, revision: number): string | null {
+  #valueAt(wantedKey: string, revision: number): string | null {
     return (
-      this.facts.findLast((fact) => fact.key === one && fact.revision <= revision)?.value ?? null
+      this.facts.findLast((fact) => fact.key === wantedKey && fact.revision <= revision)?.value ??
+      null
     );
   }
 }
@@ -273,7 +276,7 @@ class WatchSimulation {
 function apart(writes: readonly Write[]): Write[] {
   return writes.some(({ kind }) => kind === 'remove')
     ? writes.slice(0, 1)
-    : [...new Map(writes.map((one) => [one.key, one])).values()];
+    : [...new Map(writes.map((write) => [write.key, write])).values()];
 }
 
 test('every watch receives exactly the matching changes, with random writes, compactions, snapshots and slow readers', async () => {
@@ -284,40 +287,42 @@ test('every watch receives exactly the matching changes, with random writes, com
       fc.boolean(),
       async (steps, isLate) => {
         const simulation = new WatchSimulation(await Driver.start(), isLate);
-        for (const one of steps) {
+        for (const action of steps) {
           const { machine } = simulation.driver;
           const reader =
-            'which' in one ? simulation.readers[one.which % simulation.readers.length] : undefined;
-          if (one.kind === 'put' || one.kind === 'remove') {
-            simulation.write([one]);
-          } else if (one.kind === 'txn') {
-            simulation.write(apart(one.operations));
-          } else if (one.kind === 'watch') {
-            const { key: from, rangeEnd, offset, prevKv, noPut, noDelete } = one;
+            'which' in action
+              ? simulation.readers[action.which % simulation.readers.length]
+              : undefined;
+          if (action.kind === 'put' || action.kind === 'remove') {
+            simulation.write([action]);
+          } else if (action.kind === 'txn') {
+            simulation.write(apart(action.operations));
+          } else if (action.kind === 'watch') {
+            const { key: from, rangeEnd, offset, prevKv, noPut, noDelete } = action;
             const startRevision = offset === 0 ? 0 : Math.max(1, machine.revision + offset);
             simulation.watch({ key: from, rangeEnd, startRevision, prevKv, noPut, noDelete });
-          } else if (one.kind === 'compact') {
-            const revision = machine.revision - one.back;
+          } else if (action.kind === 'compact') {
+            const revision = machine.revision - action.back;
             simulation.driver.apply(CommandKind.compact, CompactionRequest.encode({ revision }));
             simulation.hub.onApplied();
-          } else if (one.kind === 'speed' && reader) {
-            reader.reader.isSlow = one.isSlow;
-            if (!one.isSlow) reader.watch.resume();
-          } else if (one.kind === 'cancel' && reader) {
+          } else if (action.kind === 'speed' && reader) {
+            reader.reader.isSlow = action.isSlow;
+            if (!action.isSlow) reader.watch.resume();
+          } else if (action.kind === 'cancel' && reader) {
             reader.watch.cancel();
             reader.isCancelled = true;
-          } else if (one.kind === 'turn') {
+          } else if (action.kind === 'turn') {
             simulation.hub.catchUp();
-          } else if (one.kind === 'flush') {
-            if (one.compacts) machine.compactionStep(2);
+          } else if (action.kind === 'flush') {
+            if (action.compacts) machine.compactionStep(2);
             await machine.flush();
-          } else if (one.kind === 'snapshot') {
+          } else if (action.kind === 'snapshot') {
             await machine.flush();
             simulation.hub.onInstalling();
             const next = await simulation.driver.restart();
             machine.close();
             simulation.driver = next;
-            for (const write of one.ahead) simulation.write([write], false);
+            for (const write of action.ahead) simulation.write([write], false);
             simulation.hub.onInstalled(next.machine);
           }
         }

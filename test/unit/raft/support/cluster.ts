@@ -45,7 +45,9 @@ export class RaftCluster {
   }
 
   member(name = ''): Member {
-    return this.all.find((one) => one.name === name) ?? assert.fail(`there is no member ${name}`);
+    return (
+      this.all.find((member) => member.name === name) ?? assert.fail(`there is no member ${name}`)
+    );
   }
 
   raft(name = '') {
@@ -54,7 +56,7 @@ export class RaftCluster {
 
   /** The name of the member with this id. */
   formatId(id: bigint | null): string {
-    return this.all.find((one) => one.id === id)?.name ?? '-';
+    return this.all.find((member) => member.id === id)?.name ?? '-';
   }
 
   async start(members = this.all): Promise<void> {
@@ -209,10 +211,10 @@ export class RaftCluster {
     const states = this.all.map(({ raft }) => {
       if (!raft || raft.stopped) return 'down';
       const { role, currentTerm, commitIndex, lastApplied, disk, log } = raft;
-      const peers = [...raft.progress.values()].map((one) => [
-        one.mode,
-        one.matchIndex,
-        one.inflight,
+      const peers = [...raft.progress.values()].map((progress) => [
+        progress.mode,
+        progress.matchIndex,
+        progress.inflight,
       ]);
       return [role, currentTerm, log.lastIndex, commitIndex, lastApplied, disk.savedIndex, peers];
     });

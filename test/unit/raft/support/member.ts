@@ -78,7 +78,7 @@ export class Member {
   drawLog(terms: readonly number[], { index = 0, term = 0 } = {}): void {
     const { disk, machine } = this;
     disk.snapshot = { ...disk.snapshot, index, term };
-    disk.entries = terms.map((one, position) => paperEntry(index + position + 1, one));
+    disk.entries = terms.map((entryTerm, position) => paperEntry(index + position + 1, entryTerm));
     disk.hardState = { currentTerm: terms.at(-1) ?? term, votedFor: null };
     if (index > 0) machine.durable = { index, term, commands: [`(through ${index})`] };
   }

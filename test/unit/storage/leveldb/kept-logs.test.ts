@@ -40,9 +40,9 @@ async function crashedDatabase(t: TestContext) {
   const { _open: open } = native;
   const { mock } = t.mock.method(native, '_open');
   /** LevelDB treats a log that it cannot read like an empty one. */
-  const dropAtNextOpen = (place: number) =>
+  const dropAtNextOpen = (index: number) =>
     mock.mockImplementationOnce(function (this: unknown, options) {
-      const path = pathsIn(location, '.log')[place]!;
+      const path = pathsIn(location, '.log')[index]!;
       rmSync(path);
       writeFileSync(path, '');
       return open.call(this, options);
@@ -67,15 +67,15 @@ async function crashedDatabase(t: TestContext) {
   return { level, failNextListing, dropAtNextOpen, values, interruptRecovery };
 }
 
-for (const place of [0, 1]) {
-  test(`keeps the writes of log ${place + 1} of 2 if LevelDB cannot read it`, async (t) => {
+for (const index of [0, 1]) {
+  test(`keeps the writes of log ${index + 1} of 2 if LevelDB cannot read it`, async (t) => {
     const { dropAtNextOpen, values } = await crashedDatabase(t);
-    dropAtNextOpen(place);
+    dropAtNextOpen(index);
     assert.deepEqual(await values(), WRITTEN);
     assert.deepEqual(await values(), WRITTEN);
   });
 
-  test(`completes an interrupted recovery of log ${place + 1} without hard links`, async (t) => {
+  test(`completes an interrupted recovery of log ${index + 1} without hard links`, async (t) => {
     const { dropAtNextOpen, values, interruptRecovery } = await crashedDatabase(t);
     const link = t.mock.method(promises, 'link', () => Promise.reject(new Error('EPERM')));
     syncBuiltinESMExports();
@@ -83,7 +83,7 @@ for (const place of [0, 1]) {
       link.mock.restore();
       syncBuiltinESMExports();
     });
-    dropAtNextOpen(place);
+    dropAtNextOpen(index);
     await interruptRecovery();
     await interruptRecovery();
     assert.deepEqual(await values(), WRITTEN);

@@ -48,9 +48,9 @@ test('adds few large values to a batch in several turns of the event loop', asyn
   let inFirstTurn = 0;
   function* operations() {
     setImmediate(() => (isLaterTurn = true));
-    for (let place = 0; place < 20; place++) {
+    for (let index = 0; index < 20; index++) {
       if (!isLaterTurn) inFirstTurn++;
-      yield { key: Buffer.from(`k${place}`), value };
+      yield { key: Buffer.from(`k${index}`), value };
     }
   }
   await new LevelDatabase(level).write(operations());

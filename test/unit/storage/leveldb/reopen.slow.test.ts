@@ -10,7 +10,7 @@ import { COMMON_OPTIONS, LevelDatabase } from '../../../../src/storage/leveldb/l
 import { LevelDisk } from '../../../../src/storage/leveldb/level-disk.js';
 import { flipped, put, temporaryDirectory } from '../fixtures.js';
 
-const KEYS = Array.from({ length: 2500 }, (_, place) => `key${1000 + place}`);
+const KEYS = Array.from({ length: 2500 }, (_, index) => `key${1000 + index}`);
 const valueOf = (round: number) => String(round).padEnd(500);
 
 /** Opens a database whose keys all have the value of round 0. */
