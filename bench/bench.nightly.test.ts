@@ -90,7 +90,7 @@ async function gather(withheldPercents: number[], options: Partial<GatherOptions
     orders.push(inTurn.map(({ name }) => name).join(''));
     ticks.used += 100 - percent;
     ticks.withheld += percent;
-    for (const one of inTurn) one.report('row', percent);
+    for (const contestant of inTurn) contestant.report('row', percent);
   };
   const busyRows = await gatherRounds(
     [{ name: 'load', measure }],

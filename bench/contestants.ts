@@ -100,7 +100,7 @@ export async function inTurns<T>(
 export const connectTo = ({ clientPort }: MemberProcess) =>
   GrpcConnection.open('127.0.0.1', clientPort);
 
-export const sum = (values: readonly number[]) => values.reduce((total, one) => total + one, 0);
+export const sum = (values: readonly number[]) => values.reduce((total, value) => total + value, 0);
 
 /** Empty on other systems than Linux, so that the figures from it are NaN. */
 export function readProc(path: string): string {

@@ -191,11 +191,11 @@ export function toolMeasurement(name: CommandName, options: ToolOptions): Measur
       await sleep(SETTLE_MS);
       const endpoints = command.isAtLeader ? [urls[await leaderIndex(cluster)]] : urls;
       const usedBefore = cpuMs(cluster);
-      const figure = await runTool(command, [`--endpoints=${endpoints.join()}`, ...login], options);
-      console.error(`${contestant.name}: ${state ?? 'warm-up'}: ${formatNumber(figure)}`);
+      const result = await runTool(command, [`--endpoints=${endpoints.join()}`, ...login], options);
+      console.error(`${contestant.name}: ${state ?? 'warm-up'}: ${formatNumber(result)}`);
       if (state === undefined) continue;
       const usedSeconds = (cpuMs(cluster) - usedBefore) / 1000;
-      contestant.report(rowOf(name, state), figure);
+      contestant.report(rowOf(name, state), result);
       contestant.report(`${name}, ${state}, CPU of all members, s`, usedSeconds);
     }
   };
@@ -251,9 +251,9 @@ export function readFigure(output: string, { isLatency }: Pick<Command, 'isLaten
   assert.ok(errors === undefined, `requests of etcd's tool have failed. ${errors}`);
   const summary = output.split(/summary:/i).at(-1)!;
   const pattern = isLatency ? /^ *99% in (\S+) secs/m : /^ *Requests\/sec:\s+(\S+)/m;
-  const figure = Number(pattern.exec(summary)?.[1]);
-  assert.ok(figure > 0, `the output of etcd's tool has no match for ${pattern}:\n${output}`);
-  return isLatency ? 1000 * figure : figure;
+  const value = Number(pattern.exec(summary)?.[1]);
+  assert.ok(value > 0, `the output of etcd's tool has no match for ${pattern}:\n${output}`);
+  return isLatency ? 1000 * value : value;
 }
 
 /**

@@ -55,11 +55,12 @@ export async function measureFullLoad(
   timing: Timing,
   only: readonly string[],
 ): Promise<void> {
-  const unknown = only.find((one) => !NAMES.some((name) => name.startsWith(one)));
+  const unknown = only.find((prefix) => !NAMES.some((name) => name.startsWith(prefix)));
   if (unknown !== undefined) {
     throw new Error(`--only ${unknown}: use put, memory, failover or restart`);
   }
-  const isWanted = (name: string) => only.length === 0 || only.some((one) => name.startsWith(one));
+  const isWanted = (name: string) =>
+    only.length === 0 || only.some((prefix) => name.startsWith(prefix));
   const withKeys = (measure: (runners: readonly Runner[]) => Promise<unknown>) =>
     withClusters(contestants, async (runners) => {
       for (const { cluster } of runners) {

@@ -144,9 +144,9 @@ async function warmPageCache({ dataDir }: MemberProcess): Promise<void> {
 function shuffled(count: number): number[] {
   const numbers: number[] = [];
   for (let number = 0; number < count; number++) {
-    const place = randomInt(number + 1);
-    numbers.push(numbers[place] ?? number);
-    numbers[place] = number;
+    const index = randomInt(number + 1);
+    numbers.push(numbers[index] ?? number);
+    numbers[index] = number;
   }
   return numbers;
 }

@@ -132,9 +132,9 @@ function installRedlock(folder: string): Promise<string | false> {
 
 async function startRedis(cleanups: Cleanups): Promise<string> {
   const port = String(await freePort());
-  const place = ['--bind', '127.0.0.1', '--port', port, '--dir', workFolder('redis')];
+  const location = ['--bind', '127.0.0.1', '--port', port, '--dir', workFolder('redis')];
   const syncs = ['--appendonly', 'yes', '--appendfsync', 'always', '--save', ''];
-  const redis = new Running([...place, ...syncs], {}, { program: ['redis-server'] });
+  const redis = new Running([...location, ...syncs], {}, { program: ['redis-server'] });
   cleanups.push(() => redis.kill());
   await redis.said(/Ready to accept connections/);
   return `redis://127.0.0.1:${port}`;

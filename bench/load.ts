@@ -85,8 +85,8 @@ export async function repeat(
 /** The value below which `part` of the values lie. */
 export function percentile(values: readonly number[], part: number): number {
   const sorted = Float64Array.from(values).sort();
-  const place = (sorted.length - 1) * part;
-  return (sorted[Math.floor(place)]! + sorted[Math.ceil(place)]!) / 2;
+  const position = (sorted.length - 1) * part;
+  return (sorted[Math.floor(position)]! + sorted[Math.ceil(position)]!) / 2;
 }
 
 export const median = (values: readonly number[]) => percentile(values, 0.5);

@@ -157,13 +157,13 @@ async function runRound(inTurn: readonly Contestant[]): Promise<void> {
   if (values.overload) {
     for (const rate of values.rates.split(',').map(Number)) {
       const spike = { millicores: Number(values.cpu), rate, seconds: Number(values.seconds) };
-      for (const one of inTurn) await measureSpike(one, spike);
+      for (const contestant of inTurn) await measureSpike(contestant, spike);
     }
   } else if (values.steady && values.baseline !== undefined) {
     // Two builds differ by less than the speed of a machine drifts in a minute, so they take turns.
     await measureSteady(inTurn, steady);
   } else if (values.steady) {
-    for (const one of inTurn) await measureSteady([one], steady);
+    for (const contestant of inTurn) await measureSteady([contestant], steady);
   } else if (values.keys !== undefined) {
     await measureKeys(inTurn, Number(values.keys));
   } else {
@@ -190,7 +190,7 @@ function chooseMeasurements(): Measurement[] {
   const steadyLoads = [0, 20].map((rttMs) => ({
     name: `steady load, ${rttMs} ms apart`,
     async measure(inTurn: readonly Contestant[]) {
-      for (const one of inTurn) await measureSteady([one], { ...steady, rttMs });
+      for (const contestant of inTurn) await measureSteady([contestant], { ...steady, rttMs });
     },
   }));
   return [...commands, ...steadyLoads];

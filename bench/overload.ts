@@ -71,7 +71,7 @@ export async function measureSpike(contestant: Contestant, { millicores, rate, s
     const elections = (await term()) - termBefore;
 
     const failedPercent = ({ sent, inTime }: Counts) => 100 * (1 - inTime / sent);
-    const figures = {
+    const values = {
       'answered in time, per second': during.inTime / seconds,
       'refused, per second': during.refused / seconds,
       'failed for a quiet client, %': failedPercent(beside),
@@ -79,8 +79,8 @@ export async function measureSpike(contestant: Contestant, { millicores, rate, s
       'leases lost': hasLease ? 0 : 1,
       elections,
     };
-    for (const [name, figure] of Object.entries(figures)) {
-      contestant.report(`${limit}, ${rate}/s: ${name}`, figure);
+    for (const [name, value] of Object.entries(values)) {
+      contestant.report(`${limit}, ${rate}/s: ${name}`, value);
     }
   });
 }

@@ -116,15 +116,15 @@ export function drawCurves(contestants: readonly Contestant[], source: Source): 
     shapes.push(label(toX(rate), bottom + MARGIN, 'middle', formatNumber(rate)));
   }
   shapes.push(label(toX(maxRate / 2), bottom + LINE + 5, 'middle', 'requests sent per second'));
-  for (const [place, curve] of curves.entries()) {
+  for (const [index, curve] of curves.entries()) {
     const medians = curve.map(({ rate, values }) => `L${toX(rate)} ${toY(median(values))}`);
     const ranges = curve.map(
       ({ rate, values }) => `M${toX(rate)} ${toY(Math.min(...values))}V${toY(Math.max(...values))}`,
     );
     const path = [`M${toX(0)} ${toY(0)}`, ...medians, ...ranges].join('');
-    shapes.push(`<path d="${path}" fill="none" stroke="${COLORS[place]}" stroke-width="2"/>`);
+    shapes.push(`<path d="${path}" fill="none" stroke="${COLORS[index]}" stroke-width="2"/>`);
     const lastY = toY(median(curve.at(-1)!.values));
-    shapes.push(label(toX(maxRate) + 5, lastY, 'start', contestants[place]!.name));
+    shapes.push(label(toX(maxRate) + 5, lastY, 'start', contestants[index]!.name));
   }
   const drawn = points.map(({ row }) => row);
   return toSvg(shapes, bottom + LINE + MARGIN, captionOf(contestants, drawn, source));
@@ -148,12 +148,12 @@ function toSvg(shapes: readonly string[], y: number, caption: readonly string[])
 
 function drawBars(contestants: readonly Contestant[], row: string, y: number): string[] {
   const values = contestants.map(({ rows }) => median(rows.get(row) ?? []));
-  return values.flatMap((value, place) => {
-    const top = y + place * (BAR_HEIGHT + 1);
+  return values.flatMap((value, index) => {
+    const top = y + index * (BAR_HEIGHT + 1);
     const width = Math.round((BAR_WIDTH * value) / Math.max(...values));
-    const text = `${contestants[place]!.name} ${formatNumber(value)}`;
+    const text = `${contestants[index]!.name} ${formatNumber(value)}`;
     return [
-      `<rect x="${BAR_X}" y="${top}" width="${width}" height="${BAR_HEIGHT}" fill="${COLORS[place]}"/>`,
+      `<rect x="${BAR_X}" y="${top}" width="${width}" height="${BAR_HEIGHT}" fill="${COLORS[index]}"/>`,
       `<text x="${BAR_X + width + 5}" y="${top + BAR_HEIGHT - 1}" font-size="11">${text}</text>`,
     ];
   });

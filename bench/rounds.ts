@@ -31,8 +31,8 @@ async function runRound(
   const ticks = readTicks().map((after, state) => after - before[state]!);
   const percent = (100 * ticks.at(-1)!) / sum(ticks);
   const isBusy = percent > MAX_WITHHELD_PERCENT;
-  const figure = Number.isNaN(percent) ? 'unknown' : `${Math.round(10 * percent) / 10} %`;
-  const withheld = isBusy ? `${figure} (busy)` : figure;
+  const text = Number.isNaN(percent) ? 'unknown' : `${Math.round(10 * percent) / 10} %`;
+  const withheld = isBusy ? `${text} (busy)` : text;
   console.error(`${title}: the host withheld ${withheld}`);
   return { isBusy, withheld, tables: results.map(({ rows }) => [...rows]) };
 }
@@ -45,9 +45,9 @@ function quietOrAll<T extends Round>(rounds: readonly T[]): readonly T[] {
 
 /** Replaces the values in `results` with those of `rounds`. */
 function fill(results: Results, rounds: readonly Round[]): void {
-  for (const [place, { rows }] of results.entries()) {
+  for (const [index, { rows }] of results.entries()) {
     rows.clear();
-    for (const [row, values] of rounds.flatMap(({ tables }) => tables[place]!)) {
+    for (const [row, values] of rounds.flatMap(({ tables }) => tables[index]!)) {
       rows.set(row, [...(rows.get(row) ?? []), ...values]);
     }
   }

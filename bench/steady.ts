@@ -49,7 +49,7 @@ export async function measureSteady(
   };
   const measure = async (runners: readonly Runner[]) => {
     const loads = [];
-    for (const [place, runner] of runners.entries()) {
+    for (const [index, runner] of runners.entries()) {
       const { cluster } = runner;
       const load = await startGo(cluster, 'steady', [
         `--endpoints=${(tlsUrls.get(cluster) ?? cluster.endpoints).join()}`,
@@ -58,7 +58,7 @@ export async function measureSteady(
         `--updates=${options.updatesPerSecond}`,
         `--window=${options.minutes}m`,
         `--loads=${runners.length}`,
-        `--place=${place}`,
+        `--place=${index}`,
       ]);
       loads.push(() => runLoad(runner, load, options.rttMs));
     }
