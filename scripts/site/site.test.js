@@ -61,13 +61,16 @@ test('in a browser', { skip }, async (t) => {
     return route.abort();
   });
 
-  await t.test('every diagram is drawn', async () => {
+  await t.test('every diagram is drawn large enough to read', async () => {
     const illustrated = pages.filter((page) => read(page).includes('class="diagram"'));
     assert.notDeepEqual(illustrated, []);
     for (const page of illustrated) {
       await tab.goto(HOME + page);
       for (const diagram of await tab.locator('.diagram').all()) {
-        await diagram.locator('> svg').waitFor();
+        const scale = await diagram
+          .locator('> svg')
+          .evaluate((svg) => svg.getBoundingClientRect().width / svg.viewBox.baseVal.width);
+        assert.ok(scale > 0.6, `${page} shrinks a diagram to ${scale} of its size`);
       }
     }
   });
