@@ -1,7 +1,4 @@
-/**
- * A histogram that stores its counts as plain numbers. It is cheap to update and does not depend on
- * the metrics library.
- */
+/** A histogram of plain numbers, so that counting does not load the metrics library. */
 export class Histogram {
   /**
    * The number of observations in each bucket. Bucket i holds values up to and including bounds[i].
