@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import { workFolder } from '../test/support/programs.js';
 import { connectTo, Contestant, startCluster, withClusters } from './contestants.js';
-import { readFigure, renderToolTable, toolMeasurement } from './etcd-tool.js';
+import { readResult, renderToolTable, toolMeasurement } from './etcd-tool.js';
 import { measureFullLoad } from './full-load.js';
 import { measureKeys } from './keys.js';
 import { always, median, repeat, send, storeReadKeys, WORKLOADS } from './load.js';
@@ -136,11 +136,11 @@ test('a picture is drawn only from quiet rounds', () => {
 const summary = (rate: string) => `Summary:\n  Requests/sec:\t${rate}\n  99% in 0.25 secs.\n`;
 
 test("the figure of etcd's tool is from its last summary, and a failed request is an error", () => {
-  assert.equal(readFigure(summary('7') + summary('1.5e+06'), {}), 1_500_000);
-  assert.equal(readFigure(summary('7'), { isLatency: true }), 250);
-  assert.throws(() => readFigure(`${summary('7')}Events summary:\n`, {}), /has no match/);
+  assert.equal(readResult(summary('7') + summary('1.5e+06'), {}), 1_500_000);
+  assert.equal(readResult(summary('7'), { isLatency: true }), 250);
+  assert.throws(() => readResult(`${summary('7')}Events summary:\n`, {}), /has no match/);
   const errors = 'Error distribution:\n  [3]\ttoo many requests\n';
-  assert.throws(() => readFigure(summary('7') + errors + summary('7'), {}), /too many requests/);
+  assert.throws(() => readResult(summary('7') + errors + summary('7'), {}), /too many requests/);
 });
 
 test("the first run of etcd's tool is reported as new, and the third as warm", async () => {

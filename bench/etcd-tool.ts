@@ -239,14 +239,14 @@ async function runTool(command: Command, flags: readonly string[], { tool, scale
     timeout: TIMEOUT_MS,
     signal: exiting.signal,
   }).finally(() => process.off('exit', stop));
-  return readFigure(output, command);
+  return readResult(output, command);
 }
 
 /**
  * Reads the last summary in the tool's output. Earlier ones describe the set-up of watches, or the
  * puts that cause their events. Throws if a request has failed, although the tool exits with 0.
  */
-export function readFigure(output: string, { isLatency }: Pick<Command, 'isLatency'>): number {
+export function readResult(output: string, { isLatency }: Pick<Command, 'isLatency'>): number {
   const errors = /^Error distribution:[^]*/m.exec(output)?.[0];
   assert.ok(errors === undefined, `requests of etcd's tool have failed. ${errors}`);
   const summary = output.split(/summary:/i).at(-1)!;

@@ -68,8 +68,8 @@ function captionOf(contestants: readonly Contestant[], rows: readonly string[], 
   }
   const [fewest, most] = [Math.min(...rows.map(countOf)), Math.max(...rows.map(countOf))];
   const count = fewest === most ? fewest : `${fewest} to ${most}`;
-  const figures = most === 1 ? 'from one run' : `the median of ${count} runs`;
-  return [source.machine, `Each figure is ${figures}. Every write is synced to disk.`];
+  const origin = most === 1 ? 'from one run' : `the median of ${count} runs`;
+  return [source.machine, `Each figure is ${origin}. Every write is synced to disk.`];
 }
 
 /** An SVG image with the medians of all rounds. The longest bar of each row has the full width. */

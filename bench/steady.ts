@@ -58,7 +58,7 @@ export async function measureSteady(
         `--updates=${options.updatesPerSecond}`,
         `--window=${options.minutes}m`,
         `--loads=${runners.length}`,
-        `--place=${index}`,
+        `--index=${index}`,
       ]);
       loads.push(() => runLoad(runner, load, options.rttMs));
     }

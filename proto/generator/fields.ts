@@ -141,7 +141,7 @@ export function writeStatement(field: TypedField, value: string): string {
     const method = field.codec.wireType === FIXED_64 ? 'packedFixed64' : 'packed';
     return `writer.${method}(${field.number}, ${value});`;
   }
-  if (field.isRepeated) return `for (const one of ${value} ?? []) ${writeOne(field, 'one')}`;
+  if (field.isRepeated) return `for (const item of ${value} ?? []) ${writeOne(field, 'item')}`;
   return writeOne(field, value);
 }
 

@@ -41,7 +41,7 @@ export class ResumingWatcher implements Watcher, Subscriber {
   readonly #changed = new Condition();
   #isPaused = false;
   /** The revision at which the server has last created the watch. */
-  #createdAt = 0;
+  #createdRevision = 0;
   /**
    * The first revision that has not been received yet. 0 means that the watch has not started, and
    * will start after the cluster's current revision.
@@ -142,8 +142,8 @@ export class ResumingWatcher implements Watcher, Subscriber {
   onReply(reply: WatchReply, bytes: number): void {
     const { header = NO_HEADER, created } = reply;
     if (created) {
-      const creation = this.#createdAt === 0 ? 'first' : 'resumed';
-      this.#createdAt = header.revision;
+      const creation = this.#createdRevision === 0 ? 'first' : 'resumed';
+      this.#createdRevision = header.revision;
       this.#nextRevision ||= header.revision + 1;
       this.#onCreated(header.revision);
       if (this.options.reportsCreation) this.#deliver({ header, events: [], creation }, 0);
@@ -188,7 +188,7 @@ export class ResumingWatcher implements Watcher, Subscriber {
     // In etcd, the creation of this watch can overtake the answer to another watch's request. Such
     // an answer does not cover the events that this watch still has to receive.
     const { revision } = header;
-    if (isRequested && this.#nextRevision <= revision && revision <= this.#createdAt) return;
+    if (isRequested && this.#nextRevision <= revision && revision <= this.#createdRevision) return;
     if (!isRequested) this.#nextRevision = header.revision + 1;
     if (isRequested || this.options.progressNotify) this.#deliver({ header, events: [] }, 0);
   }

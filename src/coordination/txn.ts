@@ -145,12 +145,12 @@ export async function txn<T, Input>(
   const onlyCompared = success.length + failure.length === 0 ? comparisons[0] : undefined;
   const request: Txn = {
     compare: comparisons.map((comparison) => toCompare(comparison, codec)),
-    success: success.map((operation) => toOperation(operation, codec)),
+    success: success.map((step) => toOperation(step, codec)),
     failure: onlyCompared
       ? [opGet(onlyCompared.key, { countOnly: true })]
-      : failure.map((operation) => toOperation(operation, codec)),
+      : failure.map((step) => toOperation(step, codec)),
   };
-  const isHarmless = [...success, ...failure].every((operation) => 'get' in operation);
+  const isHarmless = [...success, ...failure].every((step) => 'get' in step);
   const { succeeded, header, responses } = await run(context, call, (operation) =>
     context.client.txn(request, { ...operation.request, isHarmless }).catch(rethrowAsLost),
   );
@@ -159,7 +159,7 @@ export async function txn<T, Input>(
       entries: rangeResult(result).map((kv) => toEntry(kv, codec)),
       deleted: result.response?.case === 'responseDeleteRange' ? result.response.value.deleted : 0,
     }));
-  const hasWritten = (succeeded ? success : failure).some((operation) => !('get' in operation));
+  const hasWritten = (succeeded ? success : failure).some((step) => !('get' in step));
   const results = hasWritten ? decodeAfterWrite('the transaction', decode) : decode();
   return { succeeded, revision: header.revision, results };
 }

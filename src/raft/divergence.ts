@@ -97,20 +97,20 @@ export function hasForgottenCommit(leader: Raft, followerCommit: LogIndex): bool
  * currentTerm. A rejected leader is remembered, because its later messages may not reveal the
  * divergence.
  *
- * @param divergedAt the index at which the leader's message shows a divergence, or null
+ * @param divergedIndex the index at which the leader's message shows a divergence, or null
  * @throws DivergedError under the condition that is described at onDivergedCluster
  */
 export function rejectsLeader(
   raft: Raft,
   { term, leaderId }: { readonly term: Term; readonly leaderId: MemberId },
-  divergedAt: LogIndex | null,
+  divergedIndex: LogIndex | null,
 ): boolean {
   const isKnown = raft.divergedLeader?.term === term && raft.divergedLeader.leaderId === leaderId;
   if (!isKnown) {
-    if (divergedAt === null) return false;
+    if (divergedIndex === null) return false;
     raft.divergedLeader = { term, leaderId };
     raft.ports.logger.error(
-      { leaderId: formatId(leaderId), term, index: divergedAt, commitIndex: raft.commitIndex },
+      { leaderId: formatId(leaderId), term, index: divergedIndex, commitIndex: raft.commitIndex },
       'rejecting a leader whose log has diverged from the log of this member',
     );
   }

@@ -13,7 +13,7 @@ import {
   sendHeartbeatTo,
 } from './rpc/append-entries.js';
 import { forwardWaiting } from './rpc/forward-proposals.js';
-import { discardNeedlessSnapshot } from './rpc/install-snapshot.js';
+import { dropObsoletePartialSnapshot } from './rpc/install-snapshot.js';
 import { beginReadRound, requestReadIndex } from './rpc/read-index.js';
 import { startElection } from './rpc/request-vote.js';
 import { continueLeadershipTransfer, transferToBestPeer } from './rpc/timeout-now.js';
@@ -228,7 +228,7 @@ function onApplied(raft: Raft, entries: readonly LogEntry[]): void {
   raft.lastApplied += entries.length;
   raft.applied.notifyAll();
   compactIfDue(raft);
-  discardNeedlessSnapshot(raft);
+  dropObsoletePartialSnapshot(raft);
 }
 
 async function installPending(raft: Raft): Promise<void> {

@@ -119,7 +119,7 @@ export class RaftStatus {
   }
 
   /** Whether the state machine's data is damaged and has not been replaced by a snapshot yet. */
-  get needsSnapshot(): boolean {
+  get isDamaged(): boolean {
     return this.#raft.neededSnapshot !== null;
   }
 

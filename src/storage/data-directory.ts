@@ -18,8 +18,8 @@ export const ETCD_PROXY = 'proxy';
  */
 export async function keepEtcdOut(dataDir: string): Promise<void> {
   // A file with this name would let scripts that copy etcd's folder succeed without any data.
-  const former = join(dataDir, ETCD_FOLDER);
-  if ((await stat(former).catch(nullIfMissing))?.isFile()) await rm(former);
+  const folder = join(dataDir, ETCD_FOLDER);
+  if ((await stat(folder).catch(nullIfMissing))?.isFile()) await rm(folder);
   const path = join(dataDir, ETCD_PROXY);
   if (await exists(path)) return;
   const text = 'This directory belongs to raftkv. This file keeps etcd from starting in it.\n';

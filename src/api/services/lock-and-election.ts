@@ -52,8 +52,8 @@ function lockService(recipes: Recipes, encoder: ResponseEncoder): ServiceTable {
         );
       }),
       recipes.unary(LockService.Unlock, async ({ key }, store) => {
-        const { header } = await recipes.release(store, (releasing) =>
-          releasing.call(KVService.DeleteRange, { key }),
+        const { header } = await recipes.release(store, (releaseStore) =>
+          releaseStore.call(KVService.DeleteRange, { key }),
         );
         return UnlockResponse.encode({ header });
       }),
@@ -99,7 +99,7 @@ function electionService(recipes: Recipes, encoder: ResponseEncoder): ServiceTab
         const { key, rev } = requireLeaderKey(request);
         const bytes = keyToBytes(key);
         const resign = { compare: [isCreatedAt(bytes, rev)], success: [opDelete(bytes)] };
-        const { header } = await recipes.release(store, (releasing) => releasing.txn(resign));
+        const { header } = await recipes.release(store, (releaseStore) => releaseStore.txn(resign));
         return ResignResponse.encode({ header });
       }),
     ]),

@@ -39,10 +39,10 @@ const check = defineCommand({
       if (level === 'warning') warnings.push(`${found}; ${advice}`);
     }
     const [member, cluster] = ids ? [formatId(ids.memberId), formatId(ids.clusterId)] : [];
-    const identity = ids ? `(${member}) in cluster ${cluster}` : 'will join or bootstrap a cluster';
+    const detail = ids ? `(${member}) in cluster ${cluster}` : 'will join or bootstrap a cluster';
     await writeResult(call.globals, { ok: true, name: config.name, member, cluster, warnings }, [
       ...warnings.map((warning) => `warning: ${warning}\n`),
-      `ok: member ${config.name} ${identity}\n`,
+      `ok: member ${config.name} ${detail}\n`,
     ]);
   },
 });

@@ -301,9 +301,7 @@ function stepInGap({ ticks }: Policy, cursor: Cursor, local: LocalView): Step | 
   const until = hasResumed ? first : Math.max(first, stalledAt);
   if (now < until) return { kind: 'wait', until: Math.min(until, gap.to + 1) };
   const tick = ticks.latest(first, now);
-  const rest = (cursor.gaps ?? []).map((skipped) =>
-    skipped === gap ? { ...gap, from: tick } : skipped,
-  );
+  const rest = (cursor.gaps ?? []).map((other) => (other === gap ? { ...gap, from: tick } : other));
   const gaps = tick > first ? addGap(rest, { from: gap.from, to: tick - 1 }) : rest;
   const nextInGap = ticks.after(tick) <= gap.to ? ticks.after(tick) : undefined;
   return { kind: 'begin', tick, cursor: { ...cursor, gaps, nextInGap } };

@@ -151,7 +151,7 @@ async function claimUnlessDone(
     for (;;) {
       const result = await wait.request((operation) => readOrClaim(operation, key, keepMs, ttlMs));
       if (result === null || 'lock' in result) return result;
-      await waitForOtherClient(wait, key, result.runningAt, ttlMs);
+      await waitForOtherClient(wait, key, result.runningRevision, ttlMs);
     }
   });
 }
@@ -162,11 +162,11 @@ async function readOrClaim(
   key: string,
   keepMs: number,
   ttlMs: number,
-): Promise<Claimed | { readonly runningAt: number } | null> {
+): Promise<Claimed | { readonly runningRevision: number } | null> {
   for (;;) {
     const { kv, revision } = await operation.get(key);
     if (kv !== undefined) {
-      if (!isDone(kv)) return { runningAt: revision };
+      if (!isDone(kv)) return { runningRevision: revision };
       if (keepMs === Infinity && kv.lease !== 0n) await removeExpiry(operation, kv);
       return null;
     }
@@ -194,12 +194,12 @@ function waitForOtherClient(wait: Wait, key: string, revision: number, ttlMs: nu
     const { context, signal } = operation;
     const read = (check: Operation) => outlastRefusals(check, () => check.get(key));
     const call = { signal, timeoutMs: ttlMs / 2 };
-    for (let seenAt = revision; ;) {
-      if (await untilEventWithin(operation, ttlMs / 2, seenAt + 1, key)) return;
+    for (let seenRevision = revision; ;) {
+      if (await untilEventWithin(operation, ttlMs / 2, seenRevision + 1, key)) return;
       // If this read fails, the caller's next one reports the error.
       const current = await run(context, call, read).catch(() => undefined);
       if (current?.kv?.value.toString() !== RUNNING) return;
-      seenAt = current.revision;
+      seenRevision = current.revision;
     }
   });
 }

@@ -198,21 +198,21 @@ export class Registration<in T = string> implements AsyncDisposable {
     const { logger, clock } = this.#context;
     const log = new LimitedLog(logger, () => clock.now());
     /** A revision at which the key was registered, or undefined if the key must be checked. */
-    let seenAt: number | undefined = this.#revision;
+    let seenRevision: number | undefined = this.#revision;
     const round = async (): Promise<void> => {
-      if (seenAt !== undefined) await this.#untilDisturbed(operation, seenAt);
-      seenAt = await this.#registerAgain(operation);
+      if (seenRevision !== undefined) await this.#untilDisturbed(operation, seenRevision);
+      seenRevision = await this.#registerAgain(operation);
     };
     const report = (err: unknown): void => {
       operation.signal.throwIfAborted();
-      seenAt = undefined;
+      seenRevision = undefined;
       log.warn('failure', { ...this.#subject, err }, 'a registration cannot continue for now');
     };
     for (;;) await retry(operation, REFUSAL_BACKOFF, round, report);
   }
 
-  async #untilDisturbed(operation: Operation, seenAt: number): Promise<void> {
-    await untilEvent(operation, seenAt + 1, {
+  async #untilDisturbed(operation: Operation, seenRevision: number): Promise<void> {
+    await untilEvent(operation, seenRevision + 1, {
       key: this.#rawKey,
       isWanted: ({ type, kv }) => type === 'delete' || !this.#ownLeases.has(kv.lease),
       wake: this.#lease.signal,

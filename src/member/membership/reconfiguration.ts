@@ -143,10 +143,10 @@ export class ReconfigurationQueue {
     let emptyIndex: number | null = null;
     let hasSuccessor = true;
     /** The index of the configuration for which `hasSuccessor` was determined. */
-    let askedAt = -1;
+    let askedIndex = -1;
     while (!consensus.isStopped && consensus.isLeader && consensus.term === term) {
-      if (this.#takesOwnVote(request.change) && askedAt !== consensus.log.configurationIndex) {
-        askedAt = consensus.log.configurationIndex;
+      if (this.#takesOwnVote(request.change) && askedIndex !== consensus.log.configurationIndex) {
+        askedIndex = consensus.log.configurationIndex;
         hasSuccessor = await this.#canOthersLead();
         continue;
       }

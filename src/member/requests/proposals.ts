@@ -196,7 +196,7 @@ export function writeRefusal(
   maxRequestBytes: number,
 ): MemberError | null {
   if (consensus.isStopped) return stoppedError();
-  if (consensus.needsSnapshot) {
+  if (consensus.isDamaged) {
     return new MemberError('MEMBER_DATA_UNAVAILABLE', 'the data of this member are being replaced');
   }
   if (requestBytes + PROPOSAL_ENVELOPE_BYTES > maxRequestBytes) {

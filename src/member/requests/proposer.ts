@@ -75,22 +75,22 @@ export class Proposer {
   ): void {
     const { clock, kv } = this.context;
     const lane = laneOf(kind, decoded);
-    if (lane === 'writes' && this.#isOverloaded(call)) return this.#refuse(OVERLOADED, done);
+    if (lane === 'writes' && this.#hasWaitedTooLong(call)) return this.#refuse(OVERLOADED, done);
     const cost = estimateCost(kv(), decoded, call.caller ?? null);
-    const refusal = this.#checkRequest(kind, request) ?? cost.refusal;
+    const refusal = this.#refusalOf(kind, request) ?? cost.refusal;
     if (refusal) return this.#refuse(refusal, done);
     const credentials = this.#credentialsFor(kind, call);
     this.#admit(lane, { kind, request, call, done, cost, credentials, begunAt: clock.now() });
   }
 
   /** Whether the request has waited too long in the buffers of its connection. */
-  #isOverloaded(call: RequestContext): boolean {
+  #hasWaitedTooLong(call: RequestContext): boolean {
     const { budget = MEMBER_BUDGET, remainingMs = Infinity, unreadMs, isFlooding } = call;
     if (!unreadMs) return false;
     return this.context.admission.refusesUnread(budget.owner, remainingMs, unreadMs, isFlooding);
   }
 
-  #checkRequest(kind: CommandKind, request: Uint8Array): MemberError | null {
+  #refusalOf(kind: CommandKind, request: Uint8Array): MemberError | null {
     const { consensus, maxRequestBytes } = this.context;
     const maxBytes = COMMANDS[kind].isSizeLimited ? maxRequestBytes : Infinity;
     return writeRefusal(consensus, request.length, maxBytes);

@@ -40,7 +40,7 @@ export function replicateTo(raft: Raft, peer: MemberId): void {
     if (prevLogTerm === null) {
       // The entries that the peer needs were compacted, so it needs a snapshot. If the peer is
       // down, nothing is sent now. This code runs again when the peer next replies to a heartbeat.
-      if (isResponding(raft, progress)) beginSnapshot(raft, peer, progress);
+      if (isResponding(raft, progress)) enterSnapshotMode(raft, peer, progress);
       return;
     }
     const entries = raft.log.slice(progress.nextIndex, raft.options.maxAppendBytes);
@@ -215,7 +215,7 @@ function onAppendEntriesReply(
     }
     if (!asksForFirstSnapshot(reply)) onMismatch(raft, progress, args, hint);
     // If matchIndex is not 0, the peer has installed a snapshot since it asked for one.
-    else if (progress.matchIndex === 0) beginSnapshot(raft, peer, progress);
+    else if (progress.matchIndex === 0) enterSnapshotMode(raft, peer, progress);
   }
   if (knowsItsRemoval(raft, progress, args, reply)) raft.progress.delete(peer);
   else replicateTo(raft, peer);
@@ -284,7 +284,7 @@ function repairIfDamaged(
   }
 }
 
-function beginSnapshot(raft: Raft, peer: MemberId, progress: Progress): void {
+function enterSnapshotMode(raft: Raft, peer: MemberId, progress: Progress): void {
   progress.mode = 'snapshot';
   startSendingSnapshot(raft, peer, progress);
 }

@@ -248,7 +248,7 @@ async function writeChunk(raft: Raft, args: InstallSnapshotArgs): Promise<void> 
  * Frees the disk space of a partly received snapshot that is no longer needed. This happens when
  * the member has caught up in some other way, for example with entries from another leader.
  */
-export function discardNeedlessSnapshot(raft: Raft): void {
+export function dropObsoletePartialSnapshot(raft: Raft): void {
   const partial = raft.partialSnapshot;
   if (partial === null || raft.isReceivingSnapshot || !raft.hasStateThrough(partial.marker.index)) {
     return;

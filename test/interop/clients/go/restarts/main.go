@@ -43,8 +43,8 @@ func main() {
 		watches = append(watches, connect(endpoint).Watch(needsLeader, key, start))
 		watches = append(watches, connect(os.Args[1:]...).Watch(needsLeader, key, start))
 	}
-	for place, events := range watches {
-		watches[place] = buffered(events)
+	for index, events := range watches {
+		watches[index] = buffered(events)
 	}
 	running, stop := context.WithCancel(background)
 	go func() {

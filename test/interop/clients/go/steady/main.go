@@ -47,7 +47,7 @@ var (
 	caFile    = flag.String("cacert", "", "authority of the members' certificates")
 	user      = flag.String("user", "", "name:password")
 	loads     = flag.Int("loads", 1, "number of loads that take turns")
-	place     = flag.Int("place", 0, "number of loads whose turn comes before this one")
+	index     = flag.Int("index", 0, "number of loads whose turn comes before this one")
 
 	ctx     = context.Background()
 	started = time.Now()
@@ -139,7 +139,7 @@ func (l *load) every(interval time.Duration, request func(*clientv3.Client)) {
 
 // withPauses adds the turns of the other loads to a time in the schedule of this one.
 func withPauses(at time.Duration) time.Duration {
-	pauses := *place + int(at/turnLength)*(*loads-1)
+	pauses := *index + int(at/turnLength)*(*loads-1)
 	return at + time.Duration(pauses)*turnLength
 }
 
