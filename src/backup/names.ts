@@ -52,8 +52,8 @@ export function isBackupName(name: string): boolean {
 /**
  * Formats a name such as
  * `n1-20261128T101500Z-c8f2a18194e3a8c32-h5d1c07e2b9a4-a7e03b2c9d1f5-e977-r1234.db`. Between the
- * time and the revision, the only letters used are `a` to `f` and `h`, because the parser
- * accepts no other letters there.
+ * time and the revision, the only letters used are `a` to `f` and `h`, because the previous
+ * release accepts no other letters there.
  */
 export function formatBackupName(name: BackupName): string {
   return [

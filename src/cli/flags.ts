@@ -153,7 +153,6 @@ export function rangeFields(
   return { key: keyOf(key), rangeEnd: keyOf(end) };
 }
 
-/** The flag --consistency. */
 export const consistency = parsed(
   (text) => {
     if (text === 'l' || text === 's') return { isLinearizable: text === 'l' };

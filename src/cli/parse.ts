@@ -19,7 +19,6 @@ export interface Syntax {
   readonly server?: typeof ServerFlags | undefined;
 }
 
-/** A parsed command line. */
 export interface CommandLine {
   /**
    * The texts of the flags that were given, by name. If a flag is repeated, the last value wins.

@@ -57,6 +57,12 @@ const USER = is.defined(
   ),
 );
 
+/** Events that users may expect. Without an error, a listener would silently never be called. */
+const MISSING_EVENTS = new Map([
+  ['leader', 'to select one process for some work, use coordinator.lead'],
+  ['membership', 'read node.status().members, or the log'],
+]);
+
 const READY_TIMEOUT_MS = 30_000;
 const METRICS_TIMEOUT_MS = 5_000;
 /**
@@ -101,6 +107,10 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
     this.#shared = shared;
     link.isWorking = () => this.#closings().some(({ hasFiniteWork }) => hasFiniteWork);
     link.on('failed', (error) => this.#onFailed(error));
+    (this as EventEmitter).on('newListener', (event: string) => {
+      const advice = MISSING_EVENTS.get(event);
+      if (advice) throw new ConfigError(`a node has no event ${event}; ${advice}`);
+    });
   }
 
   /** The name of the member. */

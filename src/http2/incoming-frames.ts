@@ -238,7 +238,6 @@ export class IncomingFrames<H extends Head> {
   }
 }
 
-/** The length of the padding of a padded frame. */
 function paddingLength(bytes: Buffer, start: number, end: number): number {
   const padding = start < end ? (bytes[start] as number) : Infinity;
   if (padding >= end - start) throw protocolError('the padding does not fit into the frame');

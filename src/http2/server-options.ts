@@ -15,7 +15,6 @@ export interface GrpcServerOptions {
   /** The flow control window for the DATA of one call. */
   readonly windowBytes?: number;
   readonly logger: Logger;
-  /** The meters that count the calls. */
   readonly meters?: CallMeters;
   readonly keepaliveIntervalMs?: number;
   readonly keepaliveTimeoutMs?: number;

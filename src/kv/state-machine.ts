@@ -18,7 +18,7 @@ import type { Command } from './commands.js';
 import { Compaction } from './compaction.js';
 import { asKvError } from './errors.js';
 import { execute, type Tables } from './execute.js';
-import { HashRead, type KeySpaceHash } from './hash.js';
+import { HashRead } from './hash.js';
 import { decodeLeaseRecord, LeaseTable } from './lease-table.js';
 import { loadIndex, loadState, loadTable, type StateRecord, stateWrite } from './load.js';
 import { type MemberRecord, MemberTable } from './members.js';
@@ -394,19 +394,9 @@ export class KvStateMachine {
   }
 
   /**
+   * Hashes the keys in steps, like openRange().
    * @param revision 0 means the current revision
    * @throws KvError KV_COMPACTED, KV_FUTURE_REVISION
-   */
-  hashKV(revision: number): KeySpaceHash {
-    const read = this.openHash(revision);
-    for (;;) {
-      const hash = read.step(Infinity);
-      if (hash !== null) return hash;
-    }
-  }
-
-  /**
-   * Hashes the keys in steps, like openRange(). @throws KvError KV_COMPACTED, KV_FUTURE_REVISION
    */
   openHash(revision: number): HashRead {
     this.#throwIfFailed();

@@ -260,5 +260,4 @@ export class StringSet {
   }
 }
 
-/** A read-only view of a StringSet. */
 export type ReadonlyStringSet = Omit<StringSet, 'add' | 'delete'>;

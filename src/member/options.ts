@@ -52,7 +52,6 @@ export interface SelfManagementOptions {
   readonly leavesOnStop: boolean;
 }
 
-/** Options of one member. */
 export interface MemberOptions {
   readonly memberId: bigint;
   readonly clusterId: bigint;

@@ -31,7 +31,6 @@ export function formatRemoteAddress(connection: object): string {
   return `${remoteAddress.includes(':') ? `[${remoteAddress}]` : remoteAddress}:${remotePort ?? 0}`;
 }
 
-/** The address without its port. */
 export function withoutPort(address: string): string {
   return address.replace(/:\d+$/, '');
 }

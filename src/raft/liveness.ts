@@ -12,7 +12,7 @@ export class Liveness {
    * records when the leader read a reply, which can be long after the peer sent it.
    */
   acceptedAt = -Infinity;
-  /** When the peer last stored entries or a snapshot chunk, or confirmed that it has all. */
+  /** When the peer last stored entries or a snapshot chunk, or confirmed having the whole log. */
   advancedAt: number;
   /** When a message with entries or a snapshot chunk last went unanswered. */
   lostAt = -Infinity;

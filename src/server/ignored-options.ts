@@ -56,8 +56,8 @@ export function logIgnoredOptions(config: ServerConfig, member: Member, logger: 
 }
 
 /**
- * Warns if `--initial-cluster` names more unknown members than this cluster has removed. The option
- * is often out of date, so a member counts as known if either its name or its URLs match.
+ * Warns if `--initial-cluster` names members that this cluster has never had. The option is often
+ * out of date, so a match of the name or the URLs suffices, and each removal excuses one member.
  */
 function warnOfUnknownMembers(given: readonly InitialMember[], member: Member, logger: Logger) {
   const members = member.members();

@@ -21,7 +21,6 @@ export interface SlowRequestsParts {
   readonly logger: Logger;
 }
 
-/** A unary call that has ended. */
 interface EndedCall {
   readonly method: Method;
   readonly call: CallContext;

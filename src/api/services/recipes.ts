@@ -59,7 +59,6 @@ const MAX_RELEASES = 1000;
 const MAX_RELEASE_BYTES = 2048;
 const RETRY_MS = 100;
 
-/** The dependencies of the recipes. */
 export interface RecipeParts {
   readonly member: MemberApi;
   readonly services: LocalServices;

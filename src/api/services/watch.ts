@@ -357,7 +357,6 @@ class Subscription implements WatchListener, SentWatch {
     private readonly stream: WatchStream,
     readonly watchId: bigint,
     request: WatchCreateRequest,
-    /** The watched key range. */
     readonly range: KeyRange,
     /** The user that created the watch. */
     readonly by: Credentials | null,

@@ -61,7 +61,6 @@ function changeLine({ ID }: { ID: bigint }, change: string, { clusterId }: Respo
   return `Member ${member} ${change} cluster ${cluster}`;
 }
 
-/** The flag --peer-urls. */
 export const peerUrls = parsed(
   (text, name) => toUrls(parseArgument(urls, text, name)),
   'comma-separated peer URLs of the member',

@@ -204,7 +204,7 @@ function waitForOtherClient(wait: Wait, key: string, revision: number, ttlMs: nu
   });
 }
 
-/** Makes a record permanent that was written with a `keepMs`. */
+/** Removes the expiry of a record that was written with `keepMs`. */
 async function removeExpiry(operation: Operation, { key, modRevision }: KeyValue): Promise<void> {
   const txn = { compare: [isModifiedAt(key, modRevision)], success: [opPut(key, DONE)] };
   await operation

@@ -59,7 +59,6 @@ export function* joinInSteps(parts: readonly Uint8Array[]): Steps<Buffer> {
   return body;
 }
 
-/** Encodes the body of a PutResponse. */
 export function encodePutBody(prevKv: Buffer | null): Buffer {
   return prevKv === null ? EMPTY_BODY : encodeField(KV_TAG, prevKv);
 }

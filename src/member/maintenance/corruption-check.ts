@@ -185,7 +185,6 @@ export class CorruptionChecker {
   }
 }
 
-/** The hash of one member. */
 export interface MemberHash {
   readonly memberId: MemberId;
   readonly hash: KeySpaceHash;

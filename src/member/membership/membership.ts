@@ -159,7 +159,7 @@ export class Membership {
    *
    * Rejects with MEMBER_NOT_LEADER if this member does not lead, with MEMBER_BAD_TRANSFEREE if
    * `target` is not a voter, with MEMBER_TIMEOUT if `target` does not become the next leader in
-   * time. A graceful stop does not wait for the election, and rejects with MEMBER_STOPPED.
+   * time, and with MEMBER_STOPPED if this member begins to stop.
    */
   async transferLeadership(target: bigint): Promise<void> {
     const { clock, consensus } = this.context;

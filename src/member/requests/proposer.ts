@@ -32,7 +32,7 @@ interface CheckedWrite {
   readonly done: Done<KvResult>;
   readonly cost: WriteCost;
   readonly credentials: Credentials | null;
-  /** A clock reading (ms). */
+  /** When the write arrived, in ms. */
   readonly begunAt: number;
 }
 

@@ -145,7 +145,6 @@ export const STEP_KEYS = 1000;
  */
 const LARGE_READ_BYTES = 16 * 1024 * 1024;
 
-/** A read that is done in steps. */
 interface SteppedRead<T> {
   step(maxKeys: number, slice?: Slice): T | null;
   close(): void;

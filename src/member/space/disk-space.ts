@@ -19,7 +19,7 @@ const RECOVERED = 1.5;
  * A voter counts as down once it has not responded for this many election timeouts. A shorter
  * silence may only mean that the voter is restarting.
  */
-const TIMEOUTS_UNTIL_DOWN = 10;
+export const TIMEOUTS_UNTIL_DOWN = 10;
 
 /**
  * Measures the free disk space of this member. If the free space is below the reserve, the member

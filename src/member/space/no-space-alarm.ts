@@ -9,7 +9,7 @@ import { TxnRequest } from '../../rpc/generated/etcdserverpb.js';
 import { RestoreRequest, RestoreRequest_Step as Step } from '../../rpc/generated/raftkv.status.js';
 import type { Propose } from '../calls.js';
 import type { MemberContext } from '../context.js';
-import type { DiskSpace } from './disk-space.js';
+import { type DiskSpace, TIMEOUTS_UNTIL_DOWN } from './disk-space.js';
 
 /** The bytes that a write is assumed to need on disk in addition to its data, as in etcd. */
 const CHANGE_OVERHEAD_BYTES = 256;
@@ -23,10 +23,6 @@ const CLEAR_BELOW = 0.9;
  * while LevelDB compacts the key space.
  */
 const COPIES = 3;
-/**
- * The leader clears the alarm of a member that has not responded for this many election timeouts.
- */
-const TIMEOUTS_UNTIL_DOWN = 10;
 /**
  * The maximum number of rejected writes whose response is delayed until the alarm is raised. The
  * number is limited because each of these writes keeps its request in memory.

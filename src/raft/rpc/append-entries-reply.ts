@@ -47,9 +47,8 @@ export function rejection(raft: Raft, hint = NO_HINT): AppendEntriesReply {
   };
 }
 
-/** Reads a rejection. */
-export function conflictHintOf(reply: AppendEntriesReply): ConflictHint {
-  return { index: reply.hintIndex, term: reply.hintTerm };
+export function conflictHintOf(rejected: AppendEntriesReply): ConflictHint {
+  return { index: rejected.hintIndex, term: rejected.hintTerm };
 }
 
 /** The rejection of a follower that has joined with an empty log. */
@@ -57,7 +56,6 @@ export function firstSnapshotRequest(raft: Raft): AppendEntriesReply {
   return { ...rejection(raft), needsSnapshot: true };
 }
 
-/** Reads a rejection. */
-export function asksForFirstSnapshot(reply: AppendEntriesReply): boolean {
-  return reply.needsSnapshot;
+export function asksForFirstSnapshot(rejected: AppendEntriesReply): boolean {
+  return rejected.needsSnapshot;
 }

@@ -67,7 +67,7 @@ export async function sendSnapshotTo(
   }
   raft.ports.logger.info(
     { peer: formatId(peer), index: snapshot.marker.index, installed },
-    'finished sending a snapshot',
+    'stopped sending a snapshot',
   );
   // Back off, because the next attempt may fail for the same reason.
   if (!installed && isCurrent(raft, peer, progress, term)) {

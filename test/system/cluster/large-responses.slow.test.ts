@@ -183,7 +183,7 @@ test('the log and the command line explain a lower --max-response-bytes', option
   const member = await startMember(t, ['--max-response-bytes=3000000']);
   await putLarge(member, 0, 5);
   await member.call(methods.range, { ...ALL, limit: 2 });
-  // Clients of earlier releases compare the whole text.
+  // Clients compare the whole text.
   const message = 'grpc: trying to send message larger than max';
   await assert.rejects(member.call(methods.range, ALL), { status: 8, message });
   const explanation =

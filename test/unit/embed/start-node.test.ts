@@ -320,6 +320,11 @@ test('says what to pass if there are no options', async () => {
   }
 });
 
+test('refuses a listener for a change of the leader, and names the alternative', async () => {
+  const node = await start();
+  assert.throws(() => node.on('leader' as 'failed', () => {}), /use coordinator.lead/);
+});
+
 /** Has the methods of Nest's logger, which need `this`. */
 class NestLogger {
   readonly lines: string[] = [];

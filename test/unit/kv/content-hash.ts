@@ -2,6 +2,14 @@ import { crc32 } from 'node:zlib';
 import { KvStateMachine } from '../../../src/kv/state-machine.js';
 import { Member } from '../../../src/rpc/generated/raftkv.store.js';
 
+export function hashKV(machine: KvStateMachine, revision: number) {
+  const read = machine.openHash(revision);
+  for (;;) {
+    const hash = read.step(Infinity);
+    if (hash !== null) return hash;
+  }
+}
+
 /** A hash of the whole replicated state, and of the index, which must agree with the records. */
 export function contentHash(machine: KvStateMachine): number {
   const { mvcc, auth } = KvStateMachine.inspect(machine);
@@ -12,7 +20,7 @@ export function contentHash(machine: KvStateMachine): number {
     machine.compactRevision,
     machine.commandVersion,
     machine.timeline.id,
-    machine.hashKV(0).hash,
+    hashKV(machine, 0).hash,
     crc32(auth.content()),
     machine.alarms.list().map(({ type, memberId, isAutomatic }) => [type, memberId, isAutomatic]),
     machine.members().map((member) => crc32(Member.encode(member))),

@@ -10,7 +10,7 @@ import {
   RangeRequest,
 } from '../../../src/rpc/generated/etcdserverpb.js';
 import { Member } from '../../../src/rpc/generated/raftkv.store.js';
-import { contentHash } from './content-hash.js';
+import { contentHash, hashKV } from './content-hash.js';
 import type { MemoryKvStore } from './memory-kv-store.js';
 import { del, Driver, txnOf } from './support.js';
 
@@ -183,7 +183,7 @@ test('a compaction counts as flushed when its removals are in the store', async 
 
 test('the hash of an empty store is the same as in etcd', async () => {
   const { machine } = await Driver.start();
-  assert.deepEqual(machine.hashKV(0), { hash: 1_084_519_789, compactRevision: -1, revision: 1 });
+  assert.deepEqual(hashKV(machine, 0), { hash: 1_084_519_789, compactRevision: -1, revision: 1 });
 });
 
 test('the hash does not depend on the progress of a compaction', async () => {
@@ -193,23 +193,23 @@ test('the hash does not depend on the progress of a compaction', async () => {
   }
   remove(driver, 'b');
   const { machine } = driver;
-  assert.equal(machine.hashKV(0).compactRevision, -1);
-  const never = machine.hashKV(7);
+  assert.equal(hashKV(machine, 0).compactRevision, -1);
+  const never = hashKV(machine, 7);
   compact(driver, 6);
-  const before = machine.hashKV(0);
-  assert.notEqual(never.hash, machine.hashKV(7).hash);
+  const before = hashKV(machine, 0);
+  assert.notEqual(never.hash, hashKV(machine, 7).hash);
   assert.deepEqual({ ...before, hash: 0 }, { hash: 0, compactRevision: 6, revision: 11 });
   driver.finishCompaction();
-  assert.deepEqual(machine.hashKV(0), before);
-  assert.deepEqual(machine.hashKV(11), before);
-  assert.notEqual(machine.hashKV(10).hash, before.hash);
+  assert.deepEqual(hashKV(machine, 0), before);
+  assert.deepEqual(hashKV(machine, 11), before);
+  assert.notEqual(hashKV(machine, 10).hash, before.hash);
   const steps = machine.openHash(0);
   let inSteps = null;
   while (inSteps === null) inSteps = steps.step(1);
   assert.deepEqual(inSteps, before);
-  assert.throws(() => machine.hashKV(5), { code: 'KV_COMPACTED' });
-  assert.throws(() => machine.hashKV(12), { code: 'KV_FUTURE_REVISION' });
-  assert.equal(machine.hashKV(6).revision, 6);
+  assert.throws(() => hashKV(machine, 5), { code: 'KV_COMPACTED' });
+  assert.throws(() => hashKV(machine, 12), { code: 'KV_FUTURE_REVISION' });
+  assert.equal(hashKV(machine, 6).revision, 6);
 });
 
 test('openTxn rejects a transaction that can write', async () => {

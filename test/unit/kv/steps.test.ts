@@ -14,6 +14,7 @@ import {
   TxnRequest,
 } from '../../../src/rpc/generated/etcdserverpb.js';
 import { bufferBytes } from '../api/heap.js';
+import { hashKV } from './content-hash.js';
 import { del, Driver, get, put, rangeOf, txnOf } from './support.js';
 
 const MIB = 1024 * 1024;
@@ -34,7 +35,7 @@ test('hashes a key with many versions in steps while a compaction removes older 
   for (let version = 0; version < 100; version++) driver.put('k', String(version));
   driver.put('l', 'later');
   driver.done(CommandKind.compact, CompactionRequest.encode({ revision: 50 }));
-  const whole = machine.hashKV(0);
+  const whole = hashKV(machine, 0);
   assert.equal(stepsOf(machine.openHash(0), 10), 6);
   const read = machine.openHash(0);
   let hash = null;

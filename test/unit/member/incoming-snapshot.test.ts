@@ -19,7 +19,7 @@ function chunk(data: Buffer, done: boolean): InstallSnapshotArgs {
 }
 
 test(
-  'a member that stops during a snapshot transfer restarts, and accepts a new transfer',
+  'a member that stops while it receives a snapshot restarts, and accepts a new one',
   TIMEOUT,
   async (t) => {
     const home = await memberHome(t, CLUSTER);
@@ -36,7 +36,7 @@ test(
 );
 
 test(
-  'a member stops if its disk fails during a snapshot transfer, but not if the disk is full',
+  'a member stops if its disk fails while it receives a snapshot, but not if the disk is full',
   TIMEOUT,
   async (t) => {
     const { member, disk, failures } = await (await memberHome(t, CLUSTER)).start();

@@ -140,7 +140,7 @@ export class RaftCluster {
 
   /**
    * Runs until only the clocks change, for long enough to cover election timeouts, and repetitions
-   * of calls and snapshot transfers.
+   * of calls and of sending snapshots.
    */
   async settle(): Promise<void> {
     let before = '';

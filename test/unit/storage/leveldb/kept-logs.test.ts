@@ -92,7 +92,7 @@ for (const index of [0, 1]) {
 }
 
 for (const file of ['log', 'table']) {
-  test(`kept logs do not undo what an earlier release has since written to a ${file}`, async (t) => {
+  test(`kept logs do not undo what another program has since written to a ${file}`, async (t) => {
     const { level, values, interruptRecovery } = await crashedDatabase(t);
     await interruptRecovery();
     await level.open();
