@@ -43,6 +43,8 @@ export interface HandshakeParts {
   readonly askForMembers: () => Promise<readonly PeerAddress[] | null>;
   /** Called when a peer claims that a repair has replaced the cluster of this member. */
   readonly onRepairClaimed: () => void;
+  /** Called each time that a peer is refused because its version is too old. */
+  readonly onOutdatedPeer: (reason: string) => void;
 }
 
 /** The checks that two members make when a connection between them opens. */
@@ -113,10 +115,11 @@ export class MemberHandshake implements Handshake {
     if (theirs.clusterId !== identity.clusterId) return mismatch('cluster ID mismatch');
     if (!isSameCluster(identity, theirs)) return mismatch(OTHER_TIMELINE);
     if (isBelow(theirs.version, OLDEST_PEER_VERSION)) {
-      return mismatch(
+      const reason =
         `a member runs raftkv ${shortText(theirs.version)}, which cannot share a cluster with ` +
-          `${VERSION}; upgrade all members to ${OLDEST_PEER_VERSION} first`,
-      );
+        `${VERSION}; upgrade all members to ${OLDEST_PEER_VERSION} first`;
+      this.parts.onOutdatedPeer(reason);
+      return mismatch(reason);
     }
     const [own, caller, wanted] = [memberId, fromId, toId].map(formatId);
     if (toId !== memberId) {

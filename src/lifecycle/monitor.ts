@@ -55,6 +55,7 @@ export class MemberMonitor {
       peers: () => this.addresses.current,
       askForMembers: () => this.surveys.askForMembers(),
       onRepairClaimed: () => (this.#isRepairClaimed = true),
+      onOutdatedPeer: (reason) => member.reporter.onOutdatedPeer(reason),
     });
   }
 

@@ -30,6 +30,8 @@ const BESIDE_RECORDS_BYTES = 4 * 1024;
 
 /** Probes and metrics reuse a health check that is at most this many election timeouts old. */
 const RECENT_CHECK_TIMEOUTS = 5;
+/** A refused peer counts as running for this long. It tries to connect about once a second. */
+const REFUSED_PEER_MS = 5_000;
 
 /** A peer that has answered a survey. */
 export interface RunningPeer {
@@ -65,6 +67,7 @@ export class StatusReporter {
   /** Whether this member has been told to stop. */
   isStopping = false;
   readonly #startedAt: number;
+  #outdatedPeer = { reason: '', refusedAt: -Infinity };
   #recentHealth: Promise<ClusterHealth | undefined> | null = null;
 
   constructor(
@@ -85,14 +88,24 @@ export class StatusReporter {
     );
   }
 
+  onOutdatedPeer(reason: string): void {
+    this.#outdatedPeer = { reason, refusedAt: this.context.clock.now() };
+  }
+
   /**
-   * Checks whether peers only seem to be down, because this member has not discovered them.
+   * Checks whether peers only seem to be down, because they are too old or were not discovered.
    *
    * @param running the result of `askUndiscovered`. It includes a discovered peer that has been
    *   given the former address of another member.
    * @param reachedIds the members that have just answered a status request
    */
   checkIsolation(running: readonly RunningPeer[], reachedIds: readonly bigint[]): void {
+    const { reason, refusedAt } = this.#outdatedPeer;
+    if (this.context.clock.now() - refusedAt < REFUSED_PEER_MS) {
+      const remedy = 'see docs/how-to/upgrade.md, "A skipped release"';
+      this.isolation = { ...finding('ISOLATED', reason), subject: 'versions', remedy };
+      return;
+    }
     const ids = running
       .filter(({ id, isDiscovered }) => !isDiscovered || !reachedIds.includes(id))
       .map(({ id }) => id);

@@ -16,6 +16,7 @@ import { markFlagAsUsed, repairIfDue, type RepairTrigger } from '../../../src/li
 import { openMemberDisk } from '../../../src/member/member-disk.js';
 import { Repair } from '../../../src/member/repair.js';
 import { StatusReporter } from '../../../src/member/status/cluster-status.js';
+import { findingText } from '../../../src/member/status/findings.js';
 import { makeEntry } from '../../../src/raft/entry-codec.js';
 import { RaftLog } from '../../../src/raft/log.js';
 import type { Configuration } from '../../../src/raft/messages.js';
@@ -30,7 +31,9 @@ import {
 import { Member } from '../../../src/rpc/generated/raftkv.store.js';
 import type { Disk } from '../../../src/storage/disk.js';
 import { readMemberMarker } from '../../../src/storage/member-store.js';
+import { ManualClock } from '../../support/manual-clock.js';
 import { RecordingDisk, temporaryDirectory } from '../storage/fixtures.js';
+import { testHandshake } from '../transport/member.js';
 import { contextWith } from './context.js';
 
 const OLD = 0xccn;
@@ -182,6 +185,20 @@ test('a running peer counts as found only if it is both discovered and reached',
   assert.equal(findingOf(false, [2n]), 'ISOLATED', 'the status may come from a clone');
   assert.equal(findingOf(true, [3n]), 'ISOLATED', 'the peer may have more recent data');
   assert.equal(findingOf(true, [2n]), undefined);
+});
+
+test('a peer that is refused for its version prevents a repair until it has stopped', async () => {
+  const clock = new ManualClock();
+  const unused = {} as never;
+  const reporter = new StatusReporter(contextWith({ clock }), unused, unused, unused, unused);
+  const onOutdatedPeer = (reason: string) => reporter.onOutdatedPeer(reason);
+  const handshake = testHandshake(1n, {}, () => ({ onOutdatedPeer }));
+  handshake.checkAnswer({ ...testHandshake(2n).introduce(1n, false), version: '1.0.0-rc.3' });
+  reporter.checkIsolation([], []);
+  assert.match(findingText(reporter.isolation!), /runs raftkv 1\.0\.0-rc\.3.*A skipped release/);
+  await clock.run(10_000);
+  reporter.checkIsolation([], []);
+  assert.equal(reporter.isolation, undefined);
 });
 
 test('a repair records the users that the member had applied, not those in its log', async () => {

@@ -21,7 +21,7 @@ export const CLUSTER = 7n;
 
 /** What a member knows about its cluster. */
 type Knowledge = Partial<
-  Pick<HandshakeParts, 'peers' | 'isStopped' | 'isRemoved' | 'askForMembers'>
+  Pick<HandshakeParts, 'peers' | 'isStopped' | 'isRemoved' | 'askForMembers' | 'onOutdatedPeer'>
 >;
 type Identity = HandshakeParts['identity'];
 
@@ -92,6 +92,7 @@ export function testHandshake(
     isRemoved: (id) => knowledge().isRemoved?.(id) ?? false,
     askForMembers: async () => knowledge().askForMembers?.() ?? null,
     onRepairClaimed: () => undefined,
+    onOutdatedPeer: (reason) => knowledge().onOutdatedPeer?.(reason),
   });
 }
 
