@@ -38,7 +38,6 @@ export function logIgnoredOptions(config: ServerConfig, member: Member, logger: 
   } else if (initialCluster !== null) {
     const allPeerUrls = (all: readonly InitialMember[]) => all.flatMap(({ peerURLs }) => peerURLs);
     compare('--initial-cluster', allPeerUrls(initialCluster), allPeerUrls(members));
-    warnOfUnknownMembers(initialCluster, member, logger);
   }
   const advertised = toUrls(config.initialAdvertisePeerUrls);
   compare('--initial-advertise-peer-urls', advertised, own.peerURLs);
@@ -59,7 +58,9 @@ export function logIgnoredOptions(config: ServerConfig, member: Member, logger: 
  * Warns if `--initial-cluster` names members that this cluster has never had. The option is often
  * out of date, so a match of the name or the URLs suffices, and each removal excuses one member.
  */
-function warnOfUnknownMembers(given: readonly InitialMember[], member: Member, logger: Logger) {
+export function warnOfUnknownMembers(config: ServerConfig, member: Member, logger: Logger): void {
+  const given = config.initialCluster;
+  if (given === null || given instanceof ConfigError) return;
   const members = member.members();
   const unknown = given.filter(({ name, peerURLs }) =>
     members.every((known) => known.name !== name && !hasSameUrls(known.peerURLs, peerURLs)),

@@ -19,7 +19,7 @@ import type { openDataDirectory } from '../storage/leveldb/level-disk.js';
 import type { Handshake } from '../transport/handshake.js';
 import { startPeerServer } from '../transport/server.js';
 import { GrpcTransport } from '../transport/transport.js';
-import { logIgnoredOptions } from './ignored-options.js';
+import { logIgnoredOptions, warnOfUnknownMembers } from './ignored-options.js';
 import { API, openPeerTls, TRANSPORT } from './keys.js';
 import { serveClients } from './serve-clients.js';
 import type { Startup } from './startup.js';
@@ -106,7 +106,8 @@ export async function prepareMember(
     },
     setPeers: (peers) => transport.setPeers(peers),
     async serve(member, answers, signals) {
-      if (hasData && config.selfManagement === null) logIgnoredOptions(config, member, logger);
+      const ignoresBootstrap = hasData && config.selfManagement === null;
+      if (ignoresBootstrap) logIgnoredOptions(config, member, logger);
       const budget = clientBudget(config, member, logger.child(API));
       const peerServer = await startPeerServer(transport, {
         listenUrls: peerListenUrls(config, member),
@@ -130,8 +131,13 @@ export async function prepareMember(
         peers: transport.meters,
         ...signals,
       };
+      const served = await serveClients(startup, parts);
+      // Until the member has caught up, it may not know the members that were added last.
+      if (ignoresBootstrap) {
+        void served.ready.then(() => warnOfUnknownMembers(config, member, logger));
+      }
       return {
-        ...(await serveClients(startup, parts)),
+        ...served,
         member,
         budget,
         reaches: (peer) => transport.isConnected(peer),

@@ -104,6 +104,12 @@ test('status passes over endpoints that are down or hang', options, async (t) =>
   assert.equal(ran.code, 0, ran.stderr);
 });
 
+async function assertNoWarning(member: MemberProcess): Promise<void> {
+  await member.logs(/ignoring bootstrap options[^]*ready to serve/);
+  await member.terminate();
+  assert.doesNotMatch(member.log, WARNING);
+}
+
 test('a member does not warn of an --initial-cluster that is merely old', options, async (t) => {
   const shrunk = await Cluster.start({ program: 'raftkv', members: 2 });
   t.after(() => shrunk.destroy());
@@ -115,8 +121,21 @@ test('a member does not warn of an --initial-cluster that is merely old', option
   });
   await member.terminate();
   member.start();
-  await member.logs(/ignoring bootstrap options/);
-  assert.doesNotMatch(member.log, WARNING);
+  await assertNoWarning(member);
+});
+
+test('a member does not warn of a member that was added while it was down', options, async (t) => {
+  const argsOf = () => ['--strict-reconfig-check=false'];
+  const grown = await Cluster.start({ program: 'raftkv', members: 3, argsOf });
+  t.after(() => grown.destroy());
+  const leader = await grown.leader();
+  const [member] = (await grown.followers()) as [MemberProcess];
+  await member.terminate();
+  const url = `http://127.0.0.1:${await freePort()}`;
+  await leader.call(methods.memberAdd, { peerURLs: [url], isLearner: true });
+  const listed = grown.members.map((known) => `${known.name}=${peerUrl(known)}`);
+  member.start([`--initial-cluster=${listed.join()},added=${url}`]);
+  await assertNoWarning(member);
 });
 
 test('status says that it cannot check an endpoint that needs a login', options, async () => {
