@@ -97,6 +97,13 @@ async function machine(t: TestContext) {
   };
 }
 
+/** A member examines its backups in the background, so the status can lag. */
+function untilStatusShows(member: Awaited<ReturnType<typeof machine>>, finding: RegExp) {
+  return until(`status shows ${finding}`, async () =>
+    finding.test((await member.run('status')).stdout),
+  );
+}
+
 test('--backup-dir is enough for an automatic restore, and the log describes the restored data', async (t) => {
   const member = await machine(t);
   await member.start();
@@ -186,7 +193,7 @@ test('a file with another name is not skipped until a later backup exists', asyn
   const mine = join(member.folder, 'mine.db');
   await member.run('snapshot', 'save', mine);
   await member.start('--backup-interval=1h');
-  assert.match((await member.run('status')).stdout, /might not use.*also contains mine\.db/);
+  await untilStatusShows(member, /might not use.*also contains mine\.db/);
   await member.lose();
   assert.match(await member.startWaiting(), /which of 2 backups .*mine\.db/);
   await member.start(`--restore-from=${mine}`);
@@ -293,13 +300,10 @@ test('an operator chooses between unrelated timelines, and only once', async (t)
   await member.start('--restore-from=none');
   assert.equal(await member.keys(), '');
   await member.save('other');
-  assert.match(
-    (await member.run('status')).stdout,
-    /restore might not use.*--restore-from is none/,
-  );
+  await untilStatusShows(member, /restore might not use.*--restore-from is none/);
   await member.start();
   await member.save('other');
-  assert.match((await member.run('status')).stdout, /might not use.*also contains \S+-r2\.db/);
+  await untilStatusShows(member, /might not use.*also contains \S+-r2\.db/);
   await member.lose();
 
   assert.match(await member.startWaiting(), /which of 2 backups .*--restore-from/);
