@@ -43,7 +43,7 @@ export interface HandshakeParts {
   readonly askForMembers: () => Promise<readonly PeerAddress[] | null>;
   /** Called when a peer claims that a repair has replaced the cluster of this member. */
   readonly onRepairClaimed: () => void;
-  /** Called each time that a peer is refused because its version is too old. */
+  /** Called each time that a current member is refused because its version is too old. */
   readonly onOutdatedPeer: (reason: string) => void;
 }
 
@@ -106,7 +106,7 @@ export class MemberHandshake implements Handshake {
    * returns null.
    */
   #findMismatch(theirs: Introduction): CallStatus | null {
-    const { memberId, identity } = this.parts;
+    const { memberId, identity, isRemoved, onOutdatedPeer } = this.parts;
     const { fromId, toId } = theirs;
     const mismatch = (message: string) => ({ code: Status.FAILED_PRECONDITION, message });
     if (relate(identity, theirs) === 'predecessor') return mismatch(ProtocolText.replaced);
@@ -114,14 +114,14 @@ export class MemberHandshake implements Handshake {
     // cluster's addresses.
     if (theirs.clusterId !== identity.clusterId) return mismatch('cluster ID mismatch');
     if (!isSameCluster(identity, theirs)) return mismatch(OTHER_TIMELINE);
+    const [own, caller, wanted] = [memberId, fromId, toId].map(formatId);
     if (isBelow(theirs.version, OLDEST_PEER_VERSION)) {
       const reason =
-        `a member runs raftkv ${shortText(theirs.version)}, which cannot share a cluster with ` +
-        `${VERSION}; upgrade all members to ${OLDEST_PEER_VERSION} first`;
-      this.parts.onOutdatedPeer(reason);
+        `member ${caller} runs raftkv ${shortText(theirs.version)}, which cannot share a cluster ` +
+        `with ${VERSION}; upgrade all members to ${OLDEST_PEER_VERSION} first`;
+      if (!isRemoved(fromId)) onOutdatedPeer(reason);
       return mismatch(reason);
     }
-    const [own, caller, wanted] = [memberId, fromId, toId].map(formatId);
     if (toId !== memberId) {
       return mismatch(
         `member ${caller} wants to reach member ${wanted}, but this is member ${own}`,

@@ -201,6 +201,13 @@ test('a peer that is refused for its version prevents a repair until it has stop
   assert.equal(reporter.isolation, undefined);
 });
 
+test('an old process of a removed member does not prevent a repair', () => {
+  const onOutdatedPeer = (reason: string) => assert.fail(reason);
+  const handshake = testHandshake(1n, {}, () => ({ onOutdatedPeer, isRemoved: (id) => id === 2n }));
+  const introduction = { ...testHandshake(2n).introduce(1n, false), version: '1.0.0-rc.3' };
+  assert.match(handshake.checkAnswer(introduction)!.message, /^member 2 runs raftkv 1\.0\.0-rc\.3/);
+});
+
 test('a repair records the users that the member had applied, not those in its log', async () => {
   await withMember(async (disk) => {
     const before = await openMemberDisk(options(OLD), disk);
