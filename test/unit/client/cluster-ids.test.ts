@@ -37,6 +37,21 @@ test('without a logger, different clusters cause a process warning', async (t) =
   assert.match((await warned)[0].message, /different clusters.*1 at a, 2 at b, 3 at c$/);
 });
 
+test('warns if one address leads to different clusters in turn', async (t) => {
+  const lines: LogLine[] = [];
+  let calls = 0;
+  const proxy = Object.assign(new ScriptedChannel('proxy'), {
+    answer: async () => PutResponse.encode({ header: { clusterId: BigInt(1 + (calls++ % 3)) } }),
+  });
+  const client = new ClusterClient([proxy], { logger: recordingLogger(lines) });
+  t.after(() => client.close());
+  while (calls < 100) await client.put('k', 'v');
+  assert.deepEqual(
+    lines.map(({ fields }) => fields),
+    [{ clusters: ['1,2,3 at proxy'] }],
+  );
+});
+
 test('does not warn when restores change the cluster ID at one endpoint after the other', async (t) => {
   const [ids, lines] = [[1n, 1n, 1n], [] as LogLine[]];
   const { put } = clientOf(t, ids, recordingLogger(lines));
