@@ -45,6 +45,7 @@ export async function viewAllEndpoints(globals: Globals) {
     const { answers, failures } = await asked;
     for (const { endpoint, error } of failures) {
       if (hasCode(error, 'CLIENT_REJECTED')) note(`cannot check ${endpoint}: ${error.message}`);
+      if (hasCode(error, 'CLIENT_ABORTED')) note(`cannot check ${endpoint}: no answer in time`);
     }
     const identities = answers.map(({ answer }) => answer);
     const isSplit = identities.some((a) => identities.some((b) => areInDifferentClusters(a, b)));
@@ -78,7 +79,7 @@ function withSplitBrain(verdict: Verdict, identities: readonly Identity[]): Verd
   );
   const findings = [split, ...verdict.findings];
   if (verdict.state !== 'healthy') return { ...verdict, findings };
-  const summary = finding('DEGRADED', 'cluster degraded: split brain');
+  const summary = finding('DEGRADED', 'cluster degraded: not all endpoints belong to it');
   return { ...verdict, state: 'degraded', summary, findings };
 }
 

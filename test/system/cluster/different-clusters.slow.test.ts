@@ -102,6 +102,7 @@ test('status passes over endpoints that are down or hang', options, async (t) =>
   const timeouts = ['--dial-timeout=1h', '--command-timeout=1h'];
   const ran = await raftkv([`--endpoints=${endpoints.join()}`, ...timeouts, 'status']);
   assert.equal(ran.code, 0, ran.stderr);
+  assert.ok(ran.stderr.includes(`cannot check ${hanging.endpoint}: no answer in time`), ran.stderr);
 });
 
 async function assertNoWarning(member: MemberProcess): Promise<void> {
