@@ -250,8 +250,11 @@ export function explainEndpoint({ message }: Error): string {
 /** The message of a failed request, with advice. */
 function explainCall(error: ClientError, globals: Globals | undefined, unreachableAdvice: string) {
   const { code, reason, message, endpoint } = error;
+  // A write whose response was discarded has been applied, and one that was too large has not.
+  const isOutcomeKnown =
+    message === ProtocolText.replyDiscarded || message.startsWith(`${ProtocolText.replyTooLarge}:`);
   const outcome =
-    error.maybeApplied && !error.retryable && message !== ProtocolText.replyDiscarded
+    error.maybeApplied && !error.retryable && !isOutcomeKnown
       ? '; the request may have been applied, so check its effect before you repeat it'
       : '';
   const report = (advice = '') => `${endpoint}: ${explainEndpoint(error)}${advice}${outcome}`;

@@ -189,8 +189,12 @@ test('the log and the command line explain a lower --max-response-bytes', option
   const explanation =
     /needs at least 7000\d{3} bytes, but the limit is 3000000; .*--max-response-bytes/;
   await member.logs(explanation);
-  const get = ['--endpoints', member.endpoint, '--command-timeout=60s', 'get', 'k', '--prefix'];
+  const flags = ['--endpoints', member.endpoint, '--command-timeout=60s'];
+  const get = [...flags, 'get', 'k', '--prefix'];
   assert.match((await raftkv([...get, '-w', 'json'])).stderr, explanation);
   const paged = await raftkv(get);
   assert.equal(paged.stdout.match(/^k\d$/gm)?.length, 5, paged.stderr);
+  const txn = await raftkv([...flags, 'txn'], { input: '\nget k --prefix\n\n\n' });
+  assert.match(txn.stderr, /but the limit is 3000000/);
+  assert.doesNotMatch(txn.stderr, /may have been applied/);
 });
