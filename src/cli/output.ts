@@ -1,5 +1,6 @@
 import type { TableConstructorOptions } from 'cli-table3';
 import { formatId } from '../lib/ids.js';
+import { readField } from '../rpc/fields.js';
 import type { Field, MessageType } from '../rpc/message.js';
 import type { Globals } from './command.js';
 import { commandError } from './failure.js';
@@ -21,7 +22,7 @@ export function plainMessage(
   const plain: Record<string, unknown> = {};
   for (const field of type.fields()) {
     const { name, oneof } = field;
-    const value = fieldValue(field, message);
+    const value = readField(message, field);
     if (!value || (value as Buffer).length === 0) continue;
     const plainValue = (element: unknown): unknown => {
       if (field.message !== undefined) return plainMessage(field.message, element as object, hex);
@@ -33,17 +34,6 @@ export function plainMessage(
     else plain[capitalized(oneof)] = { [name]: converted };
   }
   return plain;
-}
-
-/**
- * Returns the value of a field. For a field in a protobuf `oneof`, it returns undefined unless the
- * message has selected that field.
- */
-function fieldValue({ property, oneof }: Field, message: object): unknown {
-  const values = message as Readonly<Record<string, unknown>>;
-  if (oneof === undefined) return values[property];
-  const union = values[oneof] as { readonly case: string; readonly value: unknown } | undefined;
-  return union?.case === property ? union.value : undefined;
 }
 
 const capitalized = (name: string): string => name.slice(0, 1).toUpperCase() + name.slice(1);
@@ -72,7 +62,7 @@ export function fieldLines(
 ): string[] {
   return type.fields().flatMap((field) => {
     const { name, isRepeated } = field;
-    const value = fieldValue(field, message);
+    const value = readField(message, field);
     if (value === undefined) return [];
     const inner = field.message;
     const values: unknown[] = [value].flat();

@@ -7,11 +7,11 @@ import { keyToBytes } from '../../kv/key.js';
 import { joinInSteps } from '../../kv/wire/responses.js';
 import { type Gathered, Parts } from '../../lib/parts.js';
 import { MAX_HASHED_LENGTH } from '../../lib/seeded-map.js';
+import { findEnumName, readField } from '../../rpc/fields.js';
 import type { Field, MessageType } from '../../rpc/message.js';
 import { Status } from '../../rpc/status.js';
 import { DELIMITED, fieldTag, WireReader, WireWriter } from '../../rpc/wire.js';
 import { StatusError } from '../errors.js';
-import { findEnumName, readField } from '../fields.js';
 
 /** The text is not JSON, or does not fit the message type. */
 export class JsonError extends StatusError {

@@ -1,10 +1,10 @@
 import { type KeyRange, type KeyString, keyToBytes } from '../../kv/key.js';
 import { formatId } from '../../lib/ids.js';
 import { shortText } from '../../lib/logger.js';
+import { findEnumName, readField } from '../../rpc/fields.js';
 import type { MessageType } from '../../rpc/message.js';
 import type { Method } from '../../rpc/service.js';
 import { MalformedMessageError } from '../../rpc/wire.js';
-import { findEnumName, readField } from '../fields.js';
 
 /** A summary shows at most this many key ranges, and this many elements of each repeated field. */
 const MAX_SHOWN = 16;

@@ -1,5 +1,5 @@
-/* Reads decoded messages of any type, for the JSON gateway and the logs. */
-import type { EnumType, Field, Oneof } from '../rpc/message.js';
+/* Reads decoded messages of any type, for the JSON gateway, the logs and the command line. */
+import type { EnumType, Field, Oneof } from './message.js';
 
 /**
  * Returns the value of a field of `message`. Returns undefined if the field is an embedded message
