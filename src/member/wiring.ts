@@ -144,7 +144,7 @@ export function wire(
     isMovingVotes,
     confirmMajority,
   );
-  const isStopping = (): boolean => selfManagement.isStopping;
+  const isStopping = (): boolean => selfManagement.hasBegunHandOver;
   const membership = new Membership(context, node, pending, barrier, queue, isStopping, leave);
   const identity = new MemberIdentity(context, raftStore, node, knownMembers, leave, onDivergence);
   const autopilot = local.selfManagement && new Autopilot(context, node, queue);

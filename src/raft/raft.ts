@@ -59,8 +59,8 @@ export class Raft {
    */
   leaderId: MemberId | null = null;
   /**
-   * The time (in ms, from `ports.clock`) at which this member started, stopped or lost its leader.
-   * Null while it runs and knows a leader.
+   * The time (in ms, from `ports.clock`) at which this member lost its leader, was started, or was
+   * stopped. Null while it runs and knows a leader.
    */
   leaderlessSince: number | null;
   /**

@@ -12,7 +12,7 @@ export function requiresLeader(call: CallContext): boolean {
 }
 
 /**
- * Ends these calls when an outage begins (`RaftStatus.isInOutage`), but not during an election:
+ * Ends the following calls during an outage (`RaftStatus.isInOutage`), but not during an election:
  *
  * - Streams that require a leader, and the login that etcd's Go client sends before each of them.
  *   If an election failed either one, that client would end its watch permanently.
@@ -28,9 +28,10 @@ export class LeaderMonitor {
   ) {}
 
   /**
-   * The status for the calls that an outage ends. etcd's Go client ends a watch only after the
-   * exact text of NO_LEADER. It must keep trying while a cluster restarts, as it does with etcd,
-   * whose members do not listen before they have had a leader.
+   * The status for the calls that an outage ends. etcd's Go client ends a watch after the exact
+   * text of NO_LEADER, and retries after any other. A member that has had no leader yet returns
+   * another text, so that watches outlast a restart of the whole cluster. They do with etcd, whose
+   * members do not listen before they have had a leader.
    */
   get refusal(): CallStatus {
     return this.consensus.counts.leaderChanges === 0 ? NO_LEADER_YET : NO_LEADER;

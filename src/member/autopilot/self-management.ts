@@ -40,8 +40,7 @@ export class SelfManagement {
   /** Whether `handOver` has ended and confirmed that the cluster does not need this member. */
   hasLeft = false;
   #handedOver: Promise<void> | null = null;
-  /** Whether `handOver` has been called. */
-  isStopping = false;
+  hasBegunHandOver = false;
   #staysMember = false;
   #isAnnouncing = false;
 
@@ -87,7 +86,7 @@ export class SelfManagement {
 
   async #handOver(staysMember: boolean): Promise<void> {
     const { selfManagement, kv, consensus, logger } = this.context;
-    this.isStopping = true;
+    this.hasBegunHandOver = true;
     this.#staysMember = staysMember;
     if (selfManagement && this.#own) await this.#waitForAutopilot(selfManagement);
     const isStaying = (voter: bigint) => !kv().member(voter)?.management?.isStopping;
@@ -113,7 +112,10 @@ export class SelfManagement {
     // its vote when it stops. If this member kept its vote and the expected restart never happened,
     // the cluster would be left with a voter that never returns.
     const isKept = this.#staysMember && this.#own?.isLearner === true;
-    return { isTemporary: selfManagement.leavesOnStop && !isKept, isStopping: this.isStopping };
+    return {
+      isTemporary: selfManagement.leavesOnStop && !isKept,
+      isStopping: this.hasBegunHandOver,
+    };
   }
 
   get #isAnnounced(): boolean {

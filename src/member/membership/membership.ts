@@ -158,8 +158,9 @@ export class Membership {
    * Transfers leadership to `target`, and resolves when this member has seen it lead.
    *
    * Rejects with MEMBER_NOT_LEADER if this member does not lead, with MEMBER_BAD_TRANSFEREE if
-   * `target` is not a voter, with MEMBER_TIMEOUT if `target` does not become the next leader in
-   * time, and with MEMBER_STOPPED if this member begins to stop.
+   * `target` is not a voter, and with MEMBER_STOPPED if this member begins to stop. Rejects with
+   * MEMBER_TIMEOUT if `target` starts no election within an election timeout, if another member
+   * wins, or if an outage begins.
    */
   async transferLeadership(target: bigint): Promise<void> {
     const { clock, consensus } = this.context;

@@ -432,15 +432,15 @@ interface Decision {
 
 /** Implements the AppendEntries box of Figure 2. Returns null to send no reply. */
 export function handleAppendEntries(raft: Raft, args: AppendEntriesArgs): Decision | null {
-  if (args.term < raft.currentTerm) return afterHardState(raft, rejection(raft));
+  if (args.term < raft.currentTerm) return replyAfterSave(raft, rejection(raft));
   raft.followLeader(args.term, args.leaderId);
   if (raft.pendingInstall) return handleWhileInstalling(raft, args);
 
   // A member that has just joined cannot accept entries until a snapshot has given it the state
   // machine's data and the configuration.
-  if (raft.isAwaitingFirstSnapshot) return afterHardState(raft, firstSnapshotRequest(raft));
+  if (raft.isAwaitingFirstSnapshot) return replyAfterSave(raft, firstSnapshotRequest(raft));
   const mismatch = findMismatch(raft, args);
-  if (mismatch) return afterHardState(raft, rejection(raft, mismatch));
+  if (mismatch) return replyAfterSave(raft, rejection(raft, mismatch));
   appendNew(raft, args.entries);
   const matching = args.prevLogIndex + args.entries.length;
   raft.disk.saveLog(); // the leader waits for this write, so start it before the applier runs
@@ -460,13 +460,14 @@ function handleWhileInstalling(raft: Raft, args: AppendEntriesArgs): Decision | 
   if (args.entries.length > 0) return null;
   // Echo prevLogIndex and prevLogTerm as the conflict hint, so that the leader does not conclude
   // that this member has lost acknowledged entries.
-  return afterHardState(
+  return replyAfterSave(
     raft,
     rejection(raft, { index: args.prevLogIndex, term: args.prevLogTerm }),
   );
 }
 
-function afterHardState(raft: Raft, reply: AppendEntriesReply): Decision {
+/** Holds back a reply until the term and the vote are on disk. */
+function replyAfterSave(raft: Raft, reply: AppendEntriesReply): Decision {
   return { reply, saved: raft.disk.untilHardStateSaved() };
 }
 
