@@ -2,6 +2,7 @@
  * Asks a cluster for its members and for a verdict on its health. The commands `status`, `doctor`
  * and `member replace` use this module.
  */
+import { isDeepStrictEqual } from 'node:util';
 import type { Client } from '../client/client.js';
 import { ClientError, hasReason } from '../client/errors.js';
 import type { CallOptions } from '../client/types.js';
@@ -44,7 +45,6 @@ export async function viewAllEndpoints(globals: Globals) {
     setTimeout(() => over.abort(), OTHER_ENDPOINTS_MS).unref();
     const { answers, failures } = await asked;
     for (const { endpoint, error } of failures) {
-      if (hasCode(error, 'CLIENT_REJECTED')) note(`cannot check ${endpoint}: ${error.message}`);
       if (hasCode(error, 'CLIENT_ABORTED')) note(`cannot check ${endpoint}: no answer in time`);
     }
     const identities = answers.map(({ answer }) => answer);
@@ -57,21 +57,30 @@ export async function viewAllEndpoints(globals: Globals) {
 
 type Identity = Awaited<ReturnType<typeof identify>>;
 
+/** Finds out which member answers at an endpoint. Its record needs a login, but its IDs do not. */
 async function identify(globals: Globals, endpoint: string, signal: AbortSignal) {
-  const { header, members } = await withClient(onlyAt(globals, endpoint), (client) =>
-    client.memberList({ signal }),
-  );
-  return { ...header, endpoint, name: members.find(({ ID }) => ID === header.memberId)?.name };
+  const target = onlyAt(globals, endpoint);
+  try {
+    const { header, members } = await withClient(target, (client) => client.memberList({ signal }));
+    return { ...header, endpoint, member: members.find(({ ID }) => ID === header.memberId) };
+  } catch (thrown) {
+    if (!hasCode(thrown, 'CLIENT_REJECTED')) throw thrown;
+    const anonymous = { ...target, auth: undefined };
+    const { header } = await withClient(anonymous, (client) => client.txn({}, { signal }));
+    return { ...header, endpoint, member: undefined };
+  }
 }
 
-/** Members that were started alone with the default peer URL differ only in their names. */
+/** Members that were started alone with the default peer URL have equal IDs, but other records. */
 function areInDifferentClusters(a: Identity, b: Identity): boolean {
-  return a.clusterId !== b.clusterId || (a.memberId === b.memberId && a.name !== b.name);
+  if (a.clusterId !== b.clusterId) return true;
+  return a.memberId === b.memberId && !isDeepStrictEqual(a.member, b.member);
 }
 
 function withSplitBrain(verdict: Verdict, identities: readonly Identity[]): Verdict {
   const list = identities.map(
-    ({ endpoint, name, clusterId }) => `${endpoint} is ${name} of cluster ${formatId(clusterId)}`,
+    ({ endpoint, member, memberId, clusterId }) =>
+      `${endpoint} is ${member?.name ?? formatId(memberId)} of cluster ${formatId(clusterId)}`,
   );
   const split = finding(
     'ENDPOINTS_DIFFER',

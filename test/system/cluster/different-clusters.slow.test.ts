@@ -73,11 +73,20 @@ test('status tells apart clusters that have the same ID', options, async (t) => 
   const argsOf = ({ name }: Place) => [
     '--initial-advertise-peer-urls=http://localhost:2380',
     `--initial-cluster=${name}=http://localhost:2380`,
+    '--advertise-client-urls=http://localhost:2379',
   ];
   const alike = await Cluster.start({ program: 'raftkv', members: 2, argsOf });
   t.after(() => alike.destroy());
   assert.equal((await untilNamesAll(alike.members, 'status')).code, 6);
-  const [{ clientPort, endpoint }] = alike.members as [MemberProcess];
+
+  const [{ clientPort, endpoint, name }, other] = alike.members as [MemberProcess, MemberProcess];
+  await other.terminate();
+  other.start([`--name=${name}`, `--advertise-client-urls=http://${other.endpoint}`]);
+  await other.logs(/changing the name[^]*ready to serve/);
+  await until('status notices different client URLs under one name', async () => {
+    return (await raftkv([`--endpoints=${endpoint},${other.endpoint}`, 'status'])).code === 6;
+  });
+
   const twice = await raftkv([`--endpoints=${endpoint},http://127.0.0.1:${clientPort}`, 'status']);
   assert.equal(twice.code, 0, 'one member may have several addresses');
 });
@@ -139,11 +148,16 @@ test('a member does not warn of a member that was added while it was down', opti
   await assertNoWarning(member);
 });
 
-test('status says that it cannot check an endpoint that needs a login', options, async () => {
+test('status fails if an endpoint of another cluster rejects its login', options, async () => {
   const [open, , closed] = cluster.members as [MemberProcess, MemberProcess, MemberProcess];
+  const { id, clusterId } = await closed.status();
+  const expected = `${closed.endpoint} is ${formatId(id)} of cluster ${formatId(clusterId)}`;
   await enableAuth(closed);
-  await until('status names the endpoint', async () => {
-    const { stderr } = await raftkv([`--endpoints=${open.endpoint},${closed.endpoint}`, 'status']);
-    return stderr.includes(`cannot check ${closed.endpoint}: etcdserver: user name is empty`);
-  });
+  for (const login of [[], ['--user=root:wrong']]) {
+    await until('status names the endpoint', async () => {
+      const endpoints = `--endpoints=${open.endpoint},${closed.endpoint}`;
+      const { code, stdout } = await raftkv([endpoints, ...login, 'status']);
+      return code === 6 && stdout.replaceAll(/\s+/g, ' ').includes(expected);
+    });
+  }
 });
