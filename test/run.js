@@ -163,12 +163,6 @@ const kinds = KINDS.filter((kind) => values[kind]);
 const files = selectTests(positionals, kinds.length > 0 ? kinds : KINDS);
 const areQuick = files.every((file) => kindOf(file) === 'quick');
 const areShort = files.every((file) => ['quick', 'slow'].includes(kindOf(file)));
-if (!areQuick && !findEtcd()) {
-  console.log(
-    'etcd 3.7 is not installed, so tests that need it are skipped. ' +
-      '`node scripts/etcd.js` builds it.',
-  );
-}
 // Tests wait for the disk. Slow ones spend about half of their time on elections and timeouts.
 const concurrency = values.clients ? 1 : availableParallelism() + (areQuick ? 1 : 2);
 const flags = [
@@ -187,6 +181,12 @@ if (values['test-name-pattern']) {
 }
 hideCloudAccount();
 const folder = await compiled(project);
+if (!areQuick && !findEtcd()) {
+  console.log(
+    'etcd 3.7 is not installed, so tests that need it are skipped. ' +
+      '`node scripts/etcd.js` builds it.',
+  );
+}
 try {
   const args = ['--enable-source-maps', '--test', ...flags, ...writePrograms(folder, files)];
   process.exitCode = spawnSync(process.execPath, args, { stdio: 'inherit' }).status ?? 1;
