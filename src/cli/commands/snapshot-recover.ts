@@ -12,7 +12,7 @@ import { withClient } from '../connect.js';
 import { commandError } from '../failure.js';
 import { integer, toggle } from '../flags.js';
 import { note, quote, writeLine } from '../output.js';
-import { CONCURRENT_PARTS, isTooLarge, partsOf } from '../transfer/parts.js';
+import { CONCURRENT_PARTS, isTooLarge, partsOf, writeOrHalve } from '../transfer/parts.js';
 
 /** By default, a transaction and a nested one can have 128 operations together. */
 const PART_KEYS = 100;
@@ -79,14 +79,14 @@ interface Pair {
 }
 
 /**
- * Writes those pairs whose keys do not exist, and returns for each pair whether it is one of them.
- * Halves the part if the limits of the member are below the defaults.
+ * Writes the pairs whose keys do not exist, and returns for each pair whether its key was missing.
+ * Returns null if the member refuses several pairs as too many or too large.
  */
 async function putMissing(
   client: Client,
   part: readonly Pair[],
   isDryRun: boolean,
-): Promise<boolean[]> {
+): Promise<boolean[] | null> {
   const txns = part.map(({ key, value }): Txn => ({
     compare: [{ key, targetUnion: { case: 'version', value: 0 } }],
     success: isDryRun ? [] : [{ request: { case: 'requestPut', value: { key, value } } }],
@@ -99,10 +99,8 @@ async function putMissing(
       ({ response }) => response?.case === 'responseTxn' && response.value.succeeded,
     );
   } catch (thrown) {
-    if (!isTooLarge(thrown)) throw thrown;
-    const middle = Math.ceil(part.length / 2);
-    const first = await putMissing(client, part.slice(0, middle), isDryRun);
-    return [...first, ...(await putMissing(client, part.slice(middle), isDryRun))];
+    if (isTooLarge(thrown)) return null;
+    throw thrown;
   }
 }
 
@@ -140,14 +138,17 @@ async function copyKeys(
     PART_KEYS,
     ({ key, value }) => 2 * key.length + value.length,
   );
+  const tryWrite = async (part: readonly Pair[]): Promise<boolean> => {
+    const wasMissing = await putMissing(client, part, isDryRun);
+    if (wasMissing === null) return false;
+    const written = part.filter((_, index) => wasMissing[index]);
+    counts.written += written.length;
+    counts.existing += part.length - written.length;
+    if (isDryRun) for (const { key } of written) await writeLine(quoteKey(key));
+    return true;
+  };
   const write = async (): Promise<void> => {
-    for (const part of parts) {
-      const wasMissing = await putMissing(client, part, isDryRun);
-      const written = part.filter((_, index) => wasMissing[index]);
-      counts.written += written.length;
-      counts.existing += part.length - written.length;
-      if (isDryRun) for (const { key } of written) await writeLine(quoteKey(key));
-    }
+    for (const part of parts) await writeOrHalve(part, tryWrite);
   };
   await Promise.all(Array.from({ length: CONCURRENT_PARTS }, write));
   await writeLine(

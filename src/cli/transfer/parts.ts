@@ -24,6 +24,22 @@ export function* partsOf<T>(
   if (part.length > 0) yield part;
 }
 
+/**
+ * Writes a part, and halves it as often as needed if the member's limits are below the defaults.
+ *
+ * @param tryWrite resolves to false if the member refuses the writes as too large. It must reject
+ * instead if there is only one.
+ */
+export async function writeOrHalve<T>(
+  part: readonly T[],
+  tryWrite: (writes: readonly T[]) => Promise<boolean>,
+): Promise<void> {
+  if (await tryWrite(part)) return;
+  const middle = Math.ceil(part.length / 2);
+  await writeOrHalve(part.slice(0, middle), tryWrite);
+  await writeOrHalve(part.slice(middle), tryWrite);
+}
+
 /** Whether a member has refused a transaction for its size or its number of operations. */
 export function isTooLarge(thrown: unknown): boolean {
   if (!(thrown instanceof ClientError)) return false;

@@ -4,7 +4,7 @@ import { ClientError } from '../../client/errors.js';
 import { compare, opDelete, opPut } from '../../client/messages.js';
 import { commandError } from '../failure.js';
 import { byteLengthOf, bytesOf, showKey } from './file.js';
-import { CONCURRENT_PARTS, isTooLarge, partsOf } from './parts.js';
+import { CONCURRENT_PARTS, isTooLarge, partsOf, writeOrHalve } from './parts.js';
 import { type Change, toBytes } from './plan.js';
 
 /** The default limit of raftkv and etcd on the operations of a transaction. */
@@ -50,10 +50,11 @@ export class ImportWriter {
     const totalBytes = totalSize(changes);
     let doneBytes = 0;
     let hasFailed = false;
+    const tryWrite = (part: readonly Change[]): Promise<boolean> => this.#tryTransaction(part);
     const writeEach = async (parts: Iterable<Change[]>): Promise<void> => {
       for (const part of parts) {
         if (hasFailed) return;
-        await this.#writePart(part).catch((thrown: unknown) => {
+        await writeOrHalve(part, tryWrite).catch((thrown: unknown) => {
           hasFailed = true;
           throw thrown;
         });
@@ -73,14 +74,6 @@ export class ImportWriter {
       const writers = Array.from({ length: CONCURRENT_PARTS }, () => writeEach(parts));
       await Promise.all(writers).finally(() => Promise.allSettled(writers));
     }
-  }
-
-  /** Halves the part if the limits of the member are below the defaults. */
-  async #writePart(part: readonly Change[]): Promise<void> {
-    if (await this.#tryTransaction(part)) return;
-    const middle = Math.ceil(part.length / 2);
-    await this.#writePart(part.slice(0, middle));
-    await this.#writePart(part.slice(middle));
   }
 
   /** Returns false if the member refuses several changes as too many or too large. */
