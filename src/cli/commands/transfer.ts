@@ -13,9 +13,6 @@ import { readEntries, toJsonString } from '../transfer/file.js';
 import { type Change, isLeftOut, type Plan, planImport, toBytes } from '../transfer/plan.js';
 import { ImportWriter } from '../transfer/write.js';
 
-/** A larger page would outlast a garbage collection, and pile up in V8's old generation. */
-const EXPORT_PAGE_KEYS = 1_000;
-
 const exportKeys = defineCommand({
   usage: 'export <prefix>',
   description:
@@ -35,8 +32,7 @@ const exportKeys = defineCommand({
       let isEmpty = true;
       let leftOut = 0;
       freezeYoungGeneration();
-      const range = { rangeEnd, revision: flags.rev };
-      for await (const { kvs } of pagesOf(client, key, range, {}, EXPORT_PAGE_KEYS)) {
+      for await (const { kvs } of pagesOf(client, key, { rangeEnd, revision: flags.rev })) {
         let lines = '';
         for (const stored of kvs) {
           if (isLeftOut(stored)) {

@@ -1,9 +1,10 @@
 // The guide to `export` and `import`, with real processes.
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
+import { writeFileSync } from 'node:fs';
 import { type AddressInfo, connect, createServer } from 'node:net';
 import { join } from 'node:path';
-import { test } from 'node:test';
+import { test, type TestContext } from 'node:test';
 import { startNode } from '../../../src/index.js';
 import { missing, readProjectFile, stepsOf, workFolder } from '../../support/programs.js';
 import { cannotCompare, Cluster } from '../../system/cluster/harness.js';
@@ -84,4 +85,59 @@ test('an atomic import whose reply is lost says that it wrote all changes or non
   assert.match(stderr, /\. Either all changes were written after revision 1, or none; run the/);
   assert.doesNotMatch(stderr, /before you repeat it/);
   assert.equal(code, 1);
+});
+
+/** Starts a member with these keys under `p/`. Returns a folder, and the flag for the member. */
+async function memberWith(t: TestContext, keys: readonly string[], server = {}) {
+  const folder = workFolder('filled');
+  const dataDir = join(folder, 'n1');
+  const listenClientUrls = ['http://127.0.0.1:0'];
+  const node = await startNode({ name: 'n1', dataDir, listenClientUrls, server });
+  t.after(() => node.close());
+  await node.ready();
+  const flag = `--endpoints=${node.clientUrls[0]}`;
+  const input = JSON.stringify(Object.fromEntries(keys.map((key) => [key, key.repeat(20)])));
+  assert.equal((await command([flag, 'import', '--prefix=p/', '-'], { input })).code, 0);
+  return { folder, flag };
+}
+
+const numbered = (length: number) => Array.from({ length }, (_, n) => `k${n}`);
+
+test('snapshot recover keeps within low limits, and counts each key once', async (t) => {
+  const { folder, flag } = await memberWith(t, numbered(250), { 'max-txn-ops': 10 });
+  const printed = async (...words: string[]) => {
+    const { code, stdout, stderr } = await command([flag, ...words]);
+    assert.equal(code, 0, stderr);
+    return stdout;
+  };
+  const file = join(folder, 'backup.db');
+  const before = await printed('export', 'p/');
+  await printed('snapshot', 'save', file);
+  await printed('del', '--prefix', 'p/k1');
+  assert.match(
+    await printed('snapshot', 'recover', file, 'p/'),
+    /^Recovered 111 keys\. Skipped 139 that existed/,
+  );
+  assert.equal(await printed('export', 'p/'), before);
+});
+
+test("V8's young generation is as small after a long export as after a short one", async (t) => {
+  const { folder, flag } = await memberWith(t, numbered(50_000));
+  const probe = join(folder, 'probe.cjs');
+  writeFileSync(
+    probe,
+    `process.on('exit', () => {
+      const spaces = require('node:v8').getHeapSpaceStatistics();
+      const young = spaces.find((space) => space.space_name === 'new_space');
+      console.error(young.space_used_size + young.space_available_size);
+    });`,
+  );
+  const youngBytes = async (prefix: string) => {
+    const args = ['--require', probe, executable, flag, 'export', prefix];
+    const { code, stderr } = await run(process.execPath, args);
+    assert.equal(code, 0, stderr);
+    return Number(stderr);
+  };
+  const [short, long] = [await youngBytes('p/k4999'), await youngBytes('p/')];
+  assert.ok(long <= 2.5 * short, `${long} bytes instead of ${short}`);
 });
