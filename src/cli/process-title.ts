@@ -10,7 +10,7 @@ const SECRET_FLAGS = ['--password', '--new-user-password', '--auth-jwt-token'];
  * belongs to the command of `raftkv lock`.
  */
 export function hidePasswords(argv: readonly string[]): void {
-  // On Windows, the title is that of the console, and the command line cannot be changed.
+  // On Windows, the title names the console window, and the command line cannot be changed.
   if (IS_WINDOWS) return;
   const shown = argv.map((word, position) => masked(word, argv.slice(0, position)));
   if (shown.some((word, position) => word !== argv[position])) {

@@ -51,7 +51,7 @@ export class Watchdog {
     return watchdog;
   }
 
-  /** Sets the processes to end, in place of those of an earlier call. */
+  /** Sets the processes to end. Each call replaces the previous one. */
   guard(tree: ProcessTree): void {
     const order: Order = { tree, graceMs: this.graceMs };
     this.#child.stdin.write(`${JSON.stringify(order)}\n`);

@@ -1,7 +1,7 @@
 /*
  * A CRC-32 is the remainder of a polynomial division, so the CRC of two joined parts can be
  * computed from the CRCs of the parts. zlib calls this `crc32_combine`, but Node.js does not export
- * it. In a 32-bit number, the highest bit is the coefficient of x^0, and the lowest that of x^31.
+ * it. The bits of a 32-bit number, from highest to lowest, are the coefficients of x^0 to x^31.
  */
 
 /** The divisor of CRC-32, without its term x^32. */

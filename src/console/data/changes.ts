@@ -25,7 +25,7 @@ export async function readPosition(scope: Scope, signal: AbortSignal): Promise<P
   return { timelineId, revision };
 }
 
-/** False if the member now serves other data than at `earlier`, such as those of a backup. */
+/** False if the member's data was replaced between the two positions, as by a restore. */
 export function continues(earlier: Position, later: Position): boolean {
   return earlier.timelineId === later.timelineId && earlier.revision <= later.revision;
 }

@@ -192,7 +192,7 @@ async function toQueue(
   const kind = knownKind(claims);
   if (kind === 'once') return { name, kind, participants: [{ ...first, standing: 'active' }] };
   if (kind === 'job') return { name, kind, participants: claims.map(toJobRun) };
-  // The keys of etcd's clients do not tell their kind, so they take that of the other plain claims.
+  // etcd's clients store no kind, so all claims without a mode share the kind that is known.
   const plainKind = knownKind(claims.filter(({ mode }) => !mode));
   const owners = ownersAmong(claims);
   const participants: Participant[] = [];

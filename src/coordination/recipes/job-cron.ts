@@ -1,7 +1,7 @@
 /*
  * The ticks of a cron expression in a time zone. croner keeps a rhythm through a change of the
- * clocks. Fixed times of day are placed here, because even with its option `fixedTimeRule`, croner
- * skips or repeats those of a step in the hours, and skips a time in a gap that ends at midnight.
+ * clocks. This file computes fixed times of day. Even with its option `fixedTimeRule`, croner skips
+ * or repeats them if the hour field has a step, and skips a time in a gap that ends at midnight.
  */
 import { toDate } from '../../lib/this-process.js';
 import { loadCroner } from './croner.cjs';

@@ -12,9 +12,9 @@ const POLL_MS = 250;
  * Gives mode 0600 to the files of databases, as soon as LevelDB has created them.
  *
  * LevelDB 1.20 opens files without O_CLOEXEC, so child processes inherit them. They are open only
- * for writing, but a child can open them again through /proc/self/fd. That checks the mode of the
- * file, and not that of its directory. LevelDB takes the mode from the umask, which belongs to the
- * whole process.
+ * for writing, but a child can open them again through /proc/self/fd. That checks only the file's
+ * mode, so a private directory does not help. LevelDB takes the mode from the umask, which belongs
+ * to the whole process.
  */
 export class PrivateFiles {
   /** Maps each database's location to the function that stops watching it. */
