@@ -69,6 +69,8 @@ export interface Wait {
   readonly reason: string;
   /** Whether the replica keeps announcing its proposal for a new cluster while it waits. */
   readonly isProposing?: boolean;
+  /** Whether the replica tells the others that it is about to restore a backup. */
+  readonly isRestoring?: boolean;
   /** Whether the wait has a time limit. When the limit expires, the start fails with `reason`. */
   readonly isLimited?: boolean;
 }

@@ -69,6 +69,7 @@ export class JoiningMember {
   #promised: readonly string[] = [];
   #bootstrapperId = 0n;
   #isProposing = false;
+  #isRestoring = false;
   #recent: readonly SurveyAnswer[] = [];
   #hasSeenOffer = false;
   #seenCluster: string | null = null;
@@ -93,6 +94,7 @@ export class JoiningMember {
       proposal: this.#isProposing ? this.#promised : [],
       bootstrapperId: this.#bootstrapperId,
       restore: restorer?.offer,
+      isRestoring: this.#isRestoring,
       zone: settings.zone,
       lostClusters: settings.lostCluster,
       voters: policy.kind === 'static' ? 0 : policy.voters,
@@ -121,7 +123,8 @@ export class JoiningMember {
       await this.#learn(found);
       const outcome = await this.#act(found);
       if (!('reason' in outcome)) return outcome;
-      const { reason, isProposing = false, isLimited } = outcome;
+      const { reason, isProposing = false, isRestoring = false, isLimited } = outcome;
+      this.#isRestoring = isRestoring;
       // A bootstrap needs all replicas to agree at the same time, which would rarely happen in a
       // large cluster if each lost message withdrew an agreement. So this replica withdraws its
       // agreement only after two incomplete surveys in a row.

@@ -179,7 +179,14 @@ function restore(own: Replica, { answers }: Survey, { members, memberId }: Boots
         'restart that member with an empty data directory',
     );
   }
+  // Offers change, so two members can each find itself chosen. Each therefore announces its restore
+  // and surveys again, and at least one of them then sees the other's announcement.
+  const announcer = answers.find(({ isRestoring }) => isRestoring);
+  if (announcer) return wait(`${primaryUrl(announcer)} is restoring a backup`);
   if (beginning.url !== primaryUrl(own)) return wait(`${beginning.url} is restoring ${location}`);
+  if (members.length > 1 && !own.isRestoring) {
+    return { ...wait(`this member is restoring ${location}`), isRestoring: true };
+  }
   return { kind: 'restore', members: initialMemberRecords(members), choice: beginning } as const;
 }
 

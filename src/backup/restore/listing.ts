@@ -57,7 +57,7 @@ export function buildOffer(backupDir: Listing, restoreFrom: Listing = NOTHING): 
   const locations = summarize(all.filter((location) => !unusable.includes(location)));
   const excluded = summarize([...unusable, ...(isChosen ? backupDir.locations : [])]);
   const [location] = newestAmong(locations);
-  const offer = { locations, excluded, isChosen, isUnknown, isPending: false };
+  const offer = { locations, excluded, isChosen, isUnknown };
   if (location === undefined) {
     const [first] = unusable;
     const reason = damaged.length > 0 ? 'is damaged' : 'was made obsolete by a later restore';

@@ -109,10 +109,9 @@ export function chooseBeginning(candidates: readonly Candidate[]): Beginning {
 /**
  * Returns the priority of an offer. The priority is highest if `--restore-from` names a file, lower
  * if that flag names a folder or a missing path, and lowest if the offer comes from `--backup-dir`.
- * A flag that has not been read yet may name a file, which its member would restore too.
  */
-function rank({ backup, isChosen, isPending }: RestoreOffer): number {
-  return backup?.isNamed || isPending ? NAMED : Number(isChosen);
+function rank({ backup, isChosen }: RestoreOffer): number {
+  return backup?.isNamed ? NAMED : Number(isChosen);
 }
 
 /**

@@ -63,8 +63,7 @@ export class RestoreSource implements Restorer {
 
   constructor(private readonly parts: RestoreSourceParts) {
     const unread = unknown('it has not read its backups yet');
-    const isPending = parts.config.restoreFrom !== null;
-    this.offer = { ...buildOffer(unread, isPending ? unread : NOTHING), isPending };
+    this.offer = buildOffer(unread, parts.config.restoreFrom === null ? NOTHING : unread);
   }
 
   async refresh(): Promise<void> {

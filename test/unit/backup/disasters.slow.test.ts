@@ -56,10 +56,12 @@ async function start(world: World, directory: string, chosen?: File): Promise<Ou
       openStore: async (location) => world.storeAt(location, name, join(directory, 'backup.db')),
     });
   });
+  let announced: boolean[] = [];
   for (let round = 0; round < 1_000; round++, world.clock.jump(5_000)) {
     for (const source of sources) await source.refresh();
     const answers = MEMBERS.map((member, index) => {
-      return { ...NO_ANSWER, ...member, url: member.name, restore: sources[index]?.offer };
+      const [restore, isRestoring = false] = [sources[index]?.offer, announced[index]];
+      return { ...NO_ANSWER, ...member, url: member.name, restore, isRestoring };
     });
     const decisions = answers.map((own) => {
       const others = answers.filter((answer) => answer !== own);
@@ -70,6 +72,7 @@ async function start(world: World, directory: string, chosen?: File): Promise<Ou
         { kind: 'static', state: 'new', bootstrap },
       );
     });
+    announced = decisions.map((made) => made.kind === 'wait' && made.isRestoring === true);
     const acting = decisions.filter(({ kind }) => kind !== 'wait');
     const [decision = decisions[0]] = acting;
     if (decision?.kind === 'bootstrap') return { kind: 'empty' };

@@ -8,7 +8,6 @@ import { Readable } from 'node:stream';
 import { test, type TestContext } from 'node:test';
 import { gunzipSync } from 'node:zlib';
 import { generateIdentity } from 'age-encryption';
-import { chooseBeginning } from '../../../src/backup/restore/offers.js';
 import { RestoreSource } from '../../../src/backup/restore/source.js';
 import { openBackupStore } from '../../../src/backup/stores/location.js';
 import { SystemClock } from '../../../src/lib/clock.js';
@@ -54,33 +53,6 @@ async function restore(t: TestContext, restoreFrom: string, keyFile: string | nu
     await directory.close();
   }
 }
-
-test('members that start together do not both restore the file that they name', async (t) => {
-  const folder = await temporaryDirectory(t);
-  await write(folder, null, OLD);
-  const directory = await openDataDirectory(await temporaryDirectory(t));
-  t.after(() => directory.close());
-  const member = (restoreFrom: string | null) =>
-    new RestoreSource({
-      config: { dataDir: directory.disk.path, walDir: null, backups: null, restoreFrom },
-      disk: directory.disk,
-      clock: new SystemClock(),
-      logger: silentLogger,
-      signal,
-      openStore: (location) => openBackupStore(location, null, signal),
-    });
-  const restorer = (...members: RestoreSource[]) => {
-    const candidates = members.map(({ offer }, index) => ({ url: `n${index}`, restore: offer }));
-    const beginning = chooseBeginning(candidates);
-    return beginning.kind === 'restore' ? beginning.url : beginning.kind;
-  };
-  const [first, second] = [member(join(folder, OLD)), member(join(folder, OLD))];
-  await second.refresh();
-  assert.equal(restorer(first, second), 'wait');
-  assert.equal(restorer(member(null), second), 'n1');
-  await first.refresh();
-  assert.equal(restorer(first, second), 'n0');
-});
 
 test('an upload has a checksum, and is removed if it is read back with damage', async (t) => {
   const { objects, faults } = await fakeBucket(t);

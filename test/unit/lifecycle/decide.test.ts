@@ -57,7 +57,10 @@ test('a static member waits for unresponsive members only if one of them has had
   assert.equal(decideBeside(STATIC, []).kind, 'bootstrap');
   assert.match(reasonOf(STATIC, [empty('b')], { hasSeenOffer: true }), /^no answer from c;/);
   const own = { ...empty('a'), restore: OFFER };
-  assert.equal(decideBeside(STATIC, [empty('b'), empty('c')], { own }).kind, 'restore');
+  const others = [empty('b'), empty('c')];
+  assert.equal(reasonOf(STATIC, others, { own }), 'this member is restoring backup.db');
+  const announced = { own: { ...own, isRestoring: true } };
+  assert.equal(decideBeside(STATIC, others, announced).kind, 'restore');
   assert.match(
     reasonOf(STATIC, [empty('b'), member('c')], { own }),
     /^c started without restoring backup/,

@@ -4,7 +4,7 @@ import { parseBackupName } from '../../../src/backup/names.js';
 import { buildOffer, NOTHING } from '../../../src/backup/restore/listing.js';
 import type { Restorer } from '../../../src/backup/restore/offers.js';
 import { silentLogger } from '../../../src/lib/logger.js';
-import type { NewIdentity } from '../../../src/lifecycle/decision.js';
+import type { NewIdentity, Policy } from '../../../src/lifecycle/decision.js';
 import { JoiningMember } from '../../../src/lifecycle/joining-member.js';
 import { NO_ANSWER, survey } from '../../../src/lifecycle/survey.js';
 import { SURVEY_BACKOFF } from '../../../src/lifecycle/survey-pacing.js';
@@ -24,6 +24,8 @@ class Replicas {
   /** The answers of members that the test has made up. */
   readonly members = new Map<string, Replica>();
   readonly restorers = new Map<string, Restorer>();
+  /** The replicas that are not self-managed. */
+  readonly policies = new Map<string, Policy>();
   /** The file of each replica that has seen a cluster. */
   readonly files = new Map<string, Buffer>();
   /** The option of the replicas that start from now on. */
@@ -37,11 +39,17 @@ class Replicas {
   readonly #random = new SeededRandom(1n);
 
   start(urls: string, view: string, allowsBootstrap = true): void {
+    const selfManaged = {
+      kind: 'selfManaged',
+      voters: 3,
+      allowsBootstrap,
+      leavesOnStop: false,
+    } as const;
     for (const url of urls) {
       this.views.set(url, view);
       const joining = new JoiningMember({
         peerURLs: [url],
-        policy: () => ({ kind: 'selfManaged', voters: 3, allowsBootstrap, leavesOnStop: false }),
+        policy: () => this.policies.get(url) ?? selfManaged,
         settings: {
           name: url,
           zone: '',
@@ -333,4 +341,35 @@ test('the replica with the newest intact backup bootstraps the cluster, and no o
   await replicas.clock.run(10_000);
   assert.deepEqual(attempts, ['c6', 'b5']);
   assert.equal(replicas.started, 'b');
+});
+
+test('one static member restores a file, whenever it appears at each of them', async () => {
+  const members = [...'abc'].map((url, n) => ({ id: BigInt(n + 1), name: url, peerURLs: [url] }));
+  const missing = buildOffer(NOTHING, { ...NOTHING, problem: 'b.db does not exist' });
+  const present = buildOffer(NOTHING, { ...NOTHING, locations: ['b.db'], isNamed: true });
+  for (let seed = 1n; seed <= 60n; seed++) {
+    const random = new SeededRandom(seed);
+    const replicas = new Replicas();
+    const { clock } = replicas;
+    const attempts: string[] = [];
+    replicas.delayMs = () => random.below(300);
+    for (const { id: memberId, name } of members) {
+      const bootstrap = { members, memberId, clusterId: 7n };
+      replicas.policies.set(name, { kind: 'static', state: 'new', bootstrap });
+      const appearsAt = clock.now() + random.below(2_000);
+      const restorer = {
+        offer: missing,
+        refresh: async () => void (restorer.offer = clock.now() < appearsAt ? missing : present),
+        async restore() {
+          attempts.push(name);
+          await clock.sleep(60_000);
+          return true;
+        },
+      };
+      replicas.restorers.set(name, restorer);
+    }
+    replicas.start('abc', 'abc');
+    await clock.run(10_000);
+    assert.equal(attempts.length, 1, `seed ${seed}: ${attempts.join()}`);
+  }
 });
