@@ -7,7 +7,7 @@ import { TIMEOUT_MS, TOLERANCE_MS } from './table.js';
 import { OUTAGES } from './troubles.js';
 
 /** Of these calls, only the first can succeed. */
-const ONLY_ONE = /ifAbsent|leaseRevoke/;
+const ONLY_ONE = /ifAbsent|ifRevision|leaseRevoke/;
 /** The rows `call` of the same methods cover these. */
 const COVERED = /\.(held|waiting|open)$/;
 

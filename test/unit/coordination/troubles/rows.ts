@@ -419,7 +419,10 @@ const coordinator: Rows<api.Coordinator> = {
           await client.leaseGrant(3_600, lease);
           await client.put(`name/${lease}`, permit('name', 2).value, { lease });
           stage.keep({
-            [Symbol.asyncDispose]: async () => void (await client.del(`name/${lease}`)),
+            async [Symbol.asyncDispose]() {
+              // A trouble may have ended the lease.
+              if (stage.store.leases.find(lease)) await client.leaseRevoke(lease);
+            },
           });
         }
         return (options) => coordinator.holder('name', options);
