@@ -161,6 +161,11 @@ export class SimulatedCluster {
     host.isDamaged = host.isRetired = true;
   }
 
+  /** Whether `host` began the cluster alone. With an empty disk, it would do so again. */
+  isOnlyInitialMember({ id }: Host): boolean {
+    return this.#initialMembers.voters.every((voter) => voter === id);
+  }
+
   /**
    * Whether the disks of all other members know a later incarnation of `host`. If so, any member
    * that it reaches refuses it when it has older data or none.

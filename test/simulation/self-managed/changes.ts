@@ -1,3 +1,4 @@
+import { Member } from '../../../src/member/member.js';
 import { voterSets } from '../../../src/raft/configuration.js';
 import type { Configuration, MemberId } from '../../../src/raft/messages.js';
 import { MAX_OVERTAKEN_MS } from '../../../src/testing/simulation/links.js';
@@ -45,6 +46,9 @@ export function checkChange(
   const isOdd = length % 2 === 1;
   assertInvariant(isOdd, 'number of voters', describe('their number is even'));
   const isLeft = before.voters.some((id) => cluster.processes.get(id)?.isLeaving);
+  if (isLeft && Member.inspect(leader.member!).context.kv().settings.voters === 0) {
+    world.votersBeforeSetting = length;
+  }
   // An even number of voters, which an operator has left behind, decreases by one.
   const isEnough = isLeft || length >= Math.min(before.voters.length, ...world.askedVoters) - 1;
   assertInvariant(isEnough, 'number of voters', describe('nobody has asked for fewer'));

@@ -119,15 +119,15 @@ function settingsOf({ leader }: World) {
 
 /**
  * If the options differ when a cluster records its first setting, it keeps its present number of
- * voters. That number is too low if initial members were lost before they had started.
+ * voters. That number is too low if initial members were lost or have left by then.
  */
 function hasKeptTooFewVoters(world: World): boolean {
   const { misconfigured, askedVoters, profile } = world;
   const { voters = 0, agreedVotersOption } = settingsOf(world) ?? {};
   if (misconfigured === null || voters === 0 || askedVoters.has(voters)) return false;
-  return (
-    voters !== misconfigured.voters && voters === agreedVotersOption && voters < profile.voters
-  );
+  // The cluster must not have taken the number from the option of one replica.
+  const isPresentNumber = voters !== misconfigured.voters || voters === world.votersBeforeSetting;
+  return isPresentNumber && voters === agreedVotersOption && voters < profile.voters;
 }
 
 /** An operator corrects the number of voters, but only if `raftkv status` warns of it. */

@@ -53,6 +53,8 @@ export class World extends Timeline {
   votersOption: number;
   /** The only replica that starts with another `--voters`, by mistake. */
   misconfigured: { readonly replica: Replica; readonly voters: number } | null = null;
+  /** How many voters have remained when others left before the cluster had stored a number. */
+  votersBeforeSetting: number | null = null;
   /** Each number of voters that an operator has chosen so far. */
   readonly askedVoters: Set<number>;
   /** Called with everything that is counted, such as each log message. */
