@@ -4,7 +4,7 @@ import { recordedSeconds, type StoredLease } from '../../kv/lease-table.js';
 import { LeaseExpire } from '../../rpc/generated/raftkv.commands.js';
 import type { LeaseTimeRequest } from '../../rpc/generated/raftkv.raft.js';
 import type { MemberAuth } from '../auth.js';
-import type { Propose } from '../calls.js';
+import type { Propose, RequestContext } from '../calls.js';
 import type { MemberContext } from '../context.js';
 import type { ReadBarrier } from '../requests/read-barrier.js';
 import type { Checkpoints } from './checkpoints.js';
@@ -41,7 +41,12 @@ export class Lessor {
   #term = 0;
   /** No lease expires before this clock reading (ms). */
   #nextExpiryAt = 0;
-  readonly #expiring = new Set<StoredLease>();
+  /**
+   * The calls that propose expiries in this term. An expiry that is in the log stays here until it
+   * is applied, even if its call times out. Proposing it again would only lengthen the backlog that
+   * has delayed it.
+   */
+  readonly #expiring = new Map<StoredLease, RequestContext>();
 
   constructor(
     private readonly context: MemberContext,
@@ -73,6 +78,9 @@ export class Lessor {
     const now = this.context.clock.now();
     if (!this.#leads()) return;
     this.checkpoints.step();
+    for (const [lease, { logIndex = Infinity }] of this.#expiring) {
+      if (logIndex <= this.context.lastApplied()) this.#expiring.delete(lease);
+    }
     if (now < this.#nextExpiryAt) return;
     this.#nextExpiryAt = Infinity;
     for (const lease of this.context.kv().leases.all()) {
@@ -148,6 +156,7 @@ export class Lessor {
     if (!isLeader || isStopped || kv().appliedTerm !== term) return false;
     if (this.#term === term) return true;
     this.#term = term;
+    this.#expiring.clear();
     this.checkpoints.beginTerm(term);
     for (const lease of kv().leases.all()) {
       this.#start(lease, 1000 * recordedSeconds(lease) + electionTimeoutMs);
@@ -156,21 +165,22 @@ export class Lessor {
   }
 
   #expire(lease: StoredLease): void {
-    this.#expiring.add(lease);
+    const call: RequestContext = {};
+    this.#expiring.set(lease, call);
     const request = LeaseExpire.encode({
       term: this.#term,
       id: lease.id,
       grantIndex: lease.grantIndex,
     });
-    this.propose(CommandKind.leaseExpire, request, {}, (error) => {
-      this.#expiring.delete(lease);
-      if (error) {
+    this.propose(CommandKind.leaseExpire, request, call, (error) => {
+      if (!error) {
+        this.counts.expired++;
+      } else if (!Number.isFinite(call.logIndex)) {
+        this.#expiring.delete(lease);
         this.context.logger.debug(
           { err: error },
           'failed to revoke an expired lease, trying again',
         );
-      } else {
-        this.counts.expired++;
       }
     });
   }

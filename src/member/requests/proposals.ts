@@ -9,6 +9,12 @@ import { MemberError, stoppedError } from '../errors.js';
 /** The result of commands that return nothing. */
 const EMPTY_RESULT: KvResult = { revision: 0, body: Buffer.alloc(0) };
 
+/**
+ * A proposal that times out sooner than this after it was appended has spent its time elsewhere,
+ * for example in admission control, and says nothing about the log.
+ */
+const MIN_OVERDUE_MS = 2_500;
+
 interface Pending {
   readonly done: Done<KvResult>;
   /** The clock reading (ms) at which the proposal times out. */
@@ -23,6 +29,9 @@ interface Pending {
    * proposal has not been sent yet.
    */
   sentTerm: number;
+  /** The index of its entry, and the clock reading (ms) at which the member learned it. */
+  index: number;
+  appendedAt: number;
   /** Sends the proposal again. Null if it must not be sent again. */
   resend: (() => void) | null;
 }
@@ -40,6 +49,8 @@ interface Pending {
 export class PendingProposals {
   /** The number of proposals that were rejected, were lost, or timed out. */
   failed = 0;
+  /** The entry of the latest proposal that timed out while it was waiting in the log. */
+  overdue = { index: 0, term: 0 };
   #nextSequence = 1;
   readonly #pending = new SeededMap<number, Pending>();
   /**
@@ -59,7 +70,15 @@ export class PendingProposals {
   /** @returns the sequence number of the proposal */
   add(done: Done<KvResult>, deadline: number, term: number): number {
     const sequence = this.#nextSequence++;
-    this.#pending.set(sequence, { done, deadline, term, sentTerm: 0, resend: null });
+    this.#pending.set(sequence, {
+      done,
+      deadline,
+      term,
+      sentTerm: 0,
+      index: 0,
+      appendedAt: Infinity,
+      resend: null,
+    });
     return sequence;
   }
 
@@ -86,8 +105,10 @@ export class PendingProposals {
   /**
    * Called with the result of sending the proposal to the leader. The result says that the proposal
    * was appended, was rejected or has expired, or that its fate is unknown.
+   *
+   * @param now the clock reading (ms). Without it, the proposal never counts as `overdue`
    */
-  onAppendResult(sequence: number, outcome: ProposalOutcome): void {
+  onAppendResult(sequence: number, outcome: ProposalOutcome, now = Infinity): void {
     const pending = this.#pending.get(sequence);
     if (!pending) return;
     if (outcome.kind === 'refused') {
@@ -97,7 +118,11 @@ export class PendingProposals {
       // keep its place in admission control until the request timeout.
       pending.deadline = -Infinity;
     } else {
-      if (outcome.kind === 'appended') pending.resend = null;
+      if (outcome.kind === 'appended') {
+        pending.resend = null;
+        pending.index = outcome.index;
+        pending.appendedAt = now;
+      }
       pending.sentTerm = outcome.term;
       this.#retryOrFailIfLost(sequence, pending);
     }
@@ -157,6 +182,9 @@ export class PendingProposals {
   expire(now: number, currentTerm: number): void {
     for (const [sequence, pending] of this.#pending) {
       if (pending.deadline > now) continue;
+      if (now - pending.appendedAt > MIN_OVERDUE_MS) {
+        this.overdue = { index: pending.index, term: pending.sentTerm };
+      }
       const code =
         pending.term === currentTerm ? 'MEMBER_TIMEOUT' : 'MEMBER_TIMEOUT_LEADER_FAILURE';
       this.#end(sequence, pending, new MemberError(code, 'the proposal was not applied in time'));

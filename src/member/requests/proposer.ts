@@ -75,12 +75,23 @@ export class Proposer {
   ): void {
     const { clock, kv } = this.context;
     const lane = laneOf(kind, decoded);
-    if (lane === 'writes' && this.#hasWaitedTooLong(call)) return this.#refuse(OVERLOADED, done);
+    const isExcess = lane === 'writes' && (this.#hasBacklog() || this.#hasWaitedTooLong(call));
+    if (isExcess) return this.#refuse(OVERLOADED, done);
     const cost = estimateCost(kv(), decoded, call.caller ?? null);
     const refusal = this.#refusalOf(kind, request) ?? cost.refusal;
     if (refusal) return this.#refuse(refusal, done);
     const credentials = this.#credentialsFor(kind, call);
     this.#admit(lane, { kind, request, call, done, cost, credentials, begunAt: clock.now() });
+  }
+
+  /**
+   * Whether a write that has timed out is still waiting in the log. Admission control no longer
+   * counts such writes, so retries could otherwise keep the backlog longer than the timeout.
+   */
+  #hasBacklog(): boolean {
+    const { consensus, lastApplied } = this.context;
+    const { index, term } = this.pending.overdue;
+    return term === consensus.term && index > lastApplied() && consensus.leaderId !== null;
   }
 
   /** Whether the request has waited too long in the buffers of its connection. */
@@ -160,7 +171,7 @@ export class Proposer {
       call.logIndex = Infinity;
       this.node.propose(payload, sendBefore, (outcome) => {
         if (outcome.kind === 'appended') call.logIndex = outcome.index;
-        pending.onAppendResult(sequence, outcome);
+        pending.onAppendResult(sequence, outcome, clock.now());
       });
     };
     pending.keep(sequence, send);
