@@ -26,8 +26,9 @@ const CANCEL_TIMEOUT_MS = 5_000;
 
 export interface ClusterRestore {
   /**
-   * Identifies the restore. It must be random and positive, and becomes the id of the new timeline
-   * (the history of the cluster that begins with this restore).
+   * Identifies the restore. It must be a random `leaseMask`, because the members flip these bits in
+   * the IDs of the backup's leases. It also becomes the id of the new timeline (the history of the
+   * cluster that begins with this restore).
    */
   readonly id: bigint;
   /** The name of the backup, for the audit log. */

@@ -99,6 +99,10 @@ export function leaseLost(why: string, cause?: unknown): CoordinationError {
   return new CoordinationError('COORDINATION_LEASE_LOST', why, { retryable: true, cause });
 }
 
+export function keyLost(key: string): CoordinationError {
+  return leaseLost(`key ${key} was deleted, or the data was restored`);
+}
+
 export function mayBeApplied(thrown: unknown): boolean {
   const isOurs = thrown instanceof ClientError || thrown instanceof CoordinationError;
   return isOurs && thrown.maybeApplied;

@@ -258,14 +258,14 @@ export class Lease implements AsyncDisposable {
   async #close(deleteKeys?: DeleteKeys): Promise<void> {
     const context = this.#context;
     const wasLost = this.signal.aborted;
-    if (this.#isGone) return;
-    const isKept = !this.mayHaveOtherKeys && isReusable(context, this.#grant);
+    if (this.#isGone && !deleteKeys) return;
+    const isKept = !wasLost && !this.mayHaveOtherKeys && isReusable(context, this.#grant);
     // Send the request first, so that the listeners of `signal` cannot delay it. Another client
-    // may be waiting for the keys of this lease to be deleted.
-    const deleted =
-      deleteKeys && !wasLost
-        ? delayClosing(context, this.#empty(deleteKeys, isKept))
-        : revoke(context, this.leaseId);
+    // may be waiting for the keys of this lease to be deleted. After a restore, the keys of a lost
+    // lease still exist, with a new lease.
+    const deleted = deleteKeys
+      ? delayClosing(context, this.#empty(deleteKeys, isKept))
+      : revoke(context, this.leaseId);
     // If the lease was lost, do not wait for the revocation, because the cluster may be
     // unavailable.
     if (wasLost) return;
@@ -281,7 +281,7 @@ export class Lease implements AsyncDisposable {
     const call = { timeoutMs: REVOKE_TIMEOUT_MS / 3, isUrgent: true };
     const isDeleted = await deleteKeys(call).catch(() => false);
     if (isDeleted && isKept) keepAsSpare(context, { ...this.#grant, renewedAt: this.#renewedAt });
-    else await revoke(context, this.leaseId, deadline - timeoutClock.now());
+    else if (!this.#isGone) await revoke(context, this.leaseId, deadline - timeoutClock.now());
   }
 
   /** The clock reading (ms) at which the next renewal is due. */

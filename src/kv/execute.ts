@@ -92,9 +92,12 @@ export function execute(
     case CommandKind.publishMember:
       members.publish(Member.decode(request));
       return EMPTY_BODY;
-    case CommandKind.setTimeline:
-      members.setTimelineId(SetTimeline.decode(request).id);
+    case CommandKind.setTimeline: {
+      const { id, revision } = SetTimeline.decode(request);
+      members.setTimelineId(id);
+      restore.jumpTo(Math.max(revision, mvcc.revision + 1));
       return EMPTY_BODY;
+    }
     case CommandKind.setVoterCount: {
       permissions?.checkRoot();
       const { voters } = SetVoterCount.decode(request);

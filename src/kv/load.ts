@@ -40,8 +40,15 @@ export function emptyStateAt(revision: number): StateRecord {
 /** The only key of the table `meta`. */
 const STATE_KEY = Buffer.from('state');
 
+/**
+ * Stored in place of the command version while `awaitsJump` is set. A release that does not know
+ * that field then refuses to start, instead of staying behind when the other members jump.
+ */
+const VERSION_BEFORE_JUMP = 1_000;
+
 export function stateWrite(state: StateRecord): KvWrite {
-  return { table: 'meta', key: STATE_KEY, value: StateRecord.encode(state) };
+  const stored = state.awaitsJump ? { ...state, commandVersion: VERSION_BEFORE_JUMP } : state;
+  return { table: 'meta', key: STATE_KEY, value: StateRecord.encode(stored) };
 }
 
 /**
@@ -52,7 +59,7 @@ export async function loadState(store: Pick<KvStore, 'scan'>): Promise<StateReco
   const [state = FRESH_STATE] = await loadTable(store, 'meta', (_key, record) =>
     StateRecord.decode(record),
   );
-  return state;
+  return state.awaitsJump ? { ...state, commandVersion: FIRST_COMMAND_VERSION } : state;
 }
 
 export async function loadTable<T>(

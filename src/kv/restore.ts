@@ -51,21 +51,34 @@ export class RestoreTable {
   #writes: KvWrite[] = [];
   /** The size of the changes made since the last call of takeWrites(). */
   pendingBytes = 0;
+  /** If not 0, the next flush stores this revision, and the state machine must be opened again. */
+  jumpRevision = 0;
 
-  /** @param completed the ids of the earlier restores */
+  /**
+   * @param awaitsJump see StateRecord. Writes are refused meanwhile, as during an upload
+   * @param completed the ids of the earlier restores
+   */
   constructor(
     public upload: Upload | undefined,
+    public awaitsJump: boolean,
     private readonly completed: readonly bigint[],
     private readonly leases: LeaseTable,
   ) {}
 
   get isDue(): boolean {
-    return this.upload !== undefined && this.upload.finishedMs > 0;
+    return this.jumpRevision > 0 || (this.upload !== undefined && this.upload.finishedMs > 0);
+  }
+
+  /** Completes a restore by hand, if one is waiting for its jump. */
+  jumpTo(revision: number): void {
+    if (this.awaitsJump) this.jumpRevision = revision;
+    this.awaitsJump = false;
   }
 
   /** @throws KvError KV_RESTORING */
   admit({ kind, request }: Command): void {
-    if (this.upload === undefined || !COMMANDS[kind].refusedDuring.includes('restore')) return;
+    const isRestoring = this.upload !== undefined || this.awaitsJump;
+    if (!isRestoring || !COMMANDS[kind].refusedDuring.includes('restore')) return;
     if (kind === CommandKind.auth && request[0] === AuthOperation.authenticate) return;
     throw new KvError('KV_RESTORING', 'writes are refused while a backup is being restored');
   }

@@ -114,7 +114,12 @@ export class KvStateMachine {
       state.compactRevision,
       options.maxReplyBytes,
     );
-    const restore = new RestoreTable(state.upload, state.timelineRestores, leases);
+    const restore = new RestoreTable(
+      state.upload,
+      state.awaitsJump,
+      state.timelineRestores,
+      leases,
+    );
     return new KvStateMachine(store, state, mvcc, { members, auth, alarms, restore }, onDamage);
   }
 
@@ -239,9 +244,14 @@ export class KvStateMachine {
     return this.#tables.restore.upload?.id;
   }
 
+  /** See StateRecord. */
+  get awaitsJump(): boolean {
+    return this.#tables.restore.awaitsJump;
+  }
+
   /**
-   * Whether an uploaded backup is waiting to replace the data. If so, no further entry may be
-   * applied and nothing may be read. See RestoreTable.
+   * Whether an uploaded backup is waiting to replace the data, or the revision is about to jump. If
+   * so, no further entry may be applied and nothing may be read. See RestoreTable.
    */
   get isRestoreDue(): boolean {
     return this.#tables.restore.isDue;
@@ -478,17 +488,19 @@ export class KvStateMachine {
   }
 
   #currentState(): StateRecord {
+    const { upload, awaitsJump, jumpRevision } = this.#tables.restore;
     return {
       appliedIndex: this.#appliedIndex,
       appliedTerm: this.#appliedTerm,
-      revision: this.#mvcc.revision,
-      compactRevision: this.#mvcc.compactRevision,
+      revision: jumpRevision || this.#mvcc.revision,
+      compactRevision: jumpRevision || this.#mvcc.compactRevision,
       finishedCompactRevision: this.#compaction.finished,
       revisionRecords: this.#mvcc.records.count,
       commandVersion: this.#members.commandVersion,
       ...timelineFields(this.timeline),
       ...this.settings,
-      upload: this.#tables.restore.upload,
+      upload,
+      awaitsJump,
       automaticRestore: this.#tables.alarms.automaticRestore,
     };
   }

@@ -113,7 +113,7 @@ export function beginTimeline(
   const parent = readTimeline(state);
   const timeline = timelineFields({ ...parent, ...lineageAfter(parent, cause) });
   const compactRevision = revision > state.revision ? revision : state.compactRevision;
-  return { ...state, ...timeline, revision, compactRevision };
+  return { ...state, ...timeline, revision, compactRevision, awaitsJump: false };
 }
 
 function lineageAfter(parent: TimelineRecord, cause: TimelineCause): Partial<TimelineRecord> {

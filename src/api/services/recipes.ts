@@ -21,7 +21,7 @@ import {
   type UnaryHandler,
 } from '../../rpc/handlers.js';
 import type { Method } from '../../rpc/service.js';
-import { Status } from '../../rpc/status.js';
+import { EtcdError, Status } from '../../rpc/status.js';
 import { SERVER_STOPPED, StatusError, toStatus } from '../errors.js';
 import { unary } from './handler.js';
 import { type RecipeParts, RecipeStore } from './recipe-store.js';
@@ -198,7 +198,14 @@ export class Recipes {
     for (;;) {
       const entry = await enqueue(store, rule, lease, value ?? '');
       if (entry.found === null) return { entry, modRevision: entry.revision };
-      const { key, createRevision } = entry;
+      const { key, createRevision, revision } = entry;
+      if (entry.found.lease !== lease) {
+        // The key is from before a restore. If the lease exists, its ID was granted again since.
+        const { TTL } = await store.call(LeaseService.LeaseTimeToLive, { ID: lease });
+        if (TTL < 0) throw new RecipeError(EtcdError.leaseNotFound);
+        await store.untilDeleted({ key }, revision + 1, () => true);
+        continue;
+      }
       const put = opPut(key, value ?? '', { lease, ignoreValue: value === null });
       const { succeeded, header } = await store.changeIfCreatedAt(key, createRevision, put);
       if (succeeded) return { entry, modRevision: header.revision };

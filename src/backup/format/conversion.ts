@@ -62,7 +62,6 @@ export class Conversion {
     private readonly file: BboltFile,
     private readonly revision: number,
     private readonly compactRevision: number,
-    private readonly leaseMask: bigint,
   ) {}
 
   /**
@@ -85,29 +84,30 @@ export class Conversion {
   }
 
   /**
-   * @param keepsHistory false if the caller marks all revisions as compacted, in which case the
-   *   backup's history may have gaps
+   * @param mask 0 keeps the IDs of the leases, and the history. If the revision jumps, pass a
+   *   `leaseMask`, so that no client can continue with a lease from before. The caller then marks
+   *   all revisions as compacted, so the backup's history may have gaps
    */
-  *writes(keepsHistory: boolean): Iterable<KvWrite[]> {
+  *writes(mask: bigint): Iterable<KvWrite[]> {
     // The leases come first, because the keys refer to them.
-    yield* this.#leaseWrites();
-    for (const changes of this.#checkedChanges(keepsHistory)) yield this.#chunks(changes);
+    yield* this.#leaseWrites(mask);
+    for (const changes of this.#checkedChanges(mask === 0n)) yield this.#chunks(changes, mask);
     yield* this.#authWrites();
-    yield* this.#withoutLease();
+    yield* this.#withoutLease(mask);
   }
 
   /** Makes the same checks as `writes`, but saves the work of building chunks. */
   check(keepsHistory: boolean, onChange?: (change: Change) => void): void {
-    runToEnd(this.#leaseWrites());
+    runToEnd(this.#leaseWrites(0n));
     for (const changes of this.#checkedChanges(keepsHistory)) {
       if (onChange) changes.forEach(onChange);
     }
     runToEnd(this.#authWrites());
   }
 
-  *#leaseWrites(): Generator<KvWrite[]> {
+  *#leaseWrites(mask: bigint): Generator<KvWrite[]> {
     for (const page of this.file.pages('lease')) {
-      yield page.map(([key, value]) => this.#lease(key, value));
+      yield page.map(([key, value]) => this.#lease(key, value, mask));
     }
   }
 
@@ -134,7 +134,7 @@ export class Conversion {
     yield [this.#settings()];
   }
 
-  #lease(key: Buffer, value: Buffer): KvWrite {
+  #lease(key: Buffer, value: Buffer, mask: bigint): KvWrite {
     const lease = BackupLease.decode(value);
     const { id, ttlSeconds } = lease;
     const hasValidId = id !== NO_LEASE && key.equals(encodeLeaseKey(id));
@@ -144,17 +144,17 @@ export class Conversion {
     const remainingSeconds = toCheckpoint(lease.remainingSeconds, ttlSeconds);
     const grantIndex = FIRST_ENTRY.index;
     const record = encodeLeaseRecord({ id, ttlSeconds, grantIndex, remainingSeconds, owner: '' });
-    return { table: 'lease', key: encodeLeaseKey(maskLease(id, this.leaseMask)), value: record };
+    return { table: 'lease', key: encodeLeaseKey(maskLease(id, mask)), value: record };
   }
 
-  #chunks(changes: readonly Change[]): KvWrite[] {
+  #chunks(changes: readonly Change[], mask: bigint): KvWrite[] {
     for (const { main, sub, kv, lease } of changes) {
       const isOrphan = lease !== NO_LEASE && !this.#leases.has(lease);
       if (isOrphan) this.#orphans.set(decodeKey(kv), { main, sub });
       else if (this.#orphans.size > 0) this.#orphans.delete(decodeKey(kv));
     }
     this.#revisionRecords += changes.length;
-    return toChunks(changes, this.leaseMask);
+    return toChunks(changes, mask);
   }
 
   /**
@@ -162,7 +162,7 @@ export class Conversion {
    * again without a lease. The restored member would refuse to start if the reference remained. The
    * key is kept because etcd keeps it too, although etcd logs an error.
    */
-  *#withoutLease(): Iterable<KvWrite[]> {
+  *#withoutLease(mask: bigint): Iterable<KvWrite[]> {
     if (this.#orphans.size === 0) return;
     const isOrphan = ({ main, sub, kv }: Change): boolean => {
       const orphan = this.#orphans.get(decodeKey(kv));
@@ -173,10 +173,10 @@ export class Conversion {
       if (!changes.some(isOrphan)) continue;
       // A stored chunk of changes cannot be overwritten, so first remove the chunks that were
       // written for this page.
-      yield toChunks(changes, this.leaseMask).map((write) => ({ ...write, value: null }));
+      yield toChunks(changes, mask).map((write) => ({ ...write, value: null }));
       yield toChunks(
         changes.map((change) => (isOrphan(change) ? withLease(change, NO_LEASE) : change)),
-        this.leaseMask,
+        mask,
       );
     }
   }

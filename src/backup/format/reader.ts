@@ -115,14 +115,7 @@ export class EtcdBackup {
   readonly compactRevision: number;
   readonly #conversion: Conversion;
 
-  /**
-   * @param leaseMask if it is not 0, each lease is restored under a new id. If the ids stayed the
-   *   same, a client that still renews its old lease would unknowingly keep restored keys alive
-   */
-  constructor(
-    private readonly file: BboltFile,
-    leaseMask = 0n,
-  ) {
+  constructor(private readonly file: BboltFile) {
     if (!file.has('key')) {
       throw new SnapshotStreamError('this is a bbolt database, but not an etcd backup');
     }
@@ -146,7 +139,7 @@ export class EtcdBackup {
         `its revision ${this.revision} is above the limit of ${MAX_REVISION}`,
       );
     }
-    this.#conversion = new Conversion(file, this.revision, this.compactRevision, leaseMask);
+    this.#conversion = new Conversion(file, this.revision, this.compactRevision);
   }
 
   /**
@@ -245,8 +238,8 @@ export class EtcdBackup {
   }
 
   /** See Conversion.writes. */
-  writes(keepsHistory: boolean): Iterable<KvWrite[]> {
-    return this.#conversion.writes(keepsHistory);
+  writes(leaseMask: bigint): Iterable<KvWrite[]> {
+    return this.#conversion.writes(leaseMask);
   }
 }
 

@@ -44,7 +44,7 @@ export async function completeRestore(store: KvStore, logger: Logger): Promise<o
   try {
     // All records are checked before anything is replaced. The empty writes serve only to yield to
     // the event loop.
-    const batches = inBatches(openUpload(store, upload).writes(false));
+    const batches = inBatches(openUpload(store, upload).writes(upload.id));
     while (!batches.next().done) await store.write([]);
   } catch (thrown) {
     if (!isInvalid(thrown)) throw thrown;
@@ -62,7 +62,7 @@ export async function completeRestore(store: KvStore, logger: Logger): Promise<o
   }
   const backup = openUpload(store, upload);
   const authWrites: KvWrite[] = [];
-  for (const batch of inBatches(backup.writes(false))) {
+  for (const batch of inBatches(backup.writes(upload.id))) {
     for (const write of batch) if (write.table === 'auth') authWrites.push(write);
     await store.write(batch.filter(({ table }) => table !== 'auth'));
   }
@@ -176,7 +176,7 @@ async function mergedAuth(store: KvStore, restored: readonly KvWrite[]): Promise
   return [...writes.values()];
 }
 
-function openUpload(store: Pick<KvStore, 'get'>, { id, sizeBytes }: Upload): EtcdBackup {
+function openUpload(store: Pick<KvStore, 'get'>, { sizeBytes }: Upload): EtcdBackup {
   let last: { readonly block: number; readonly bytes: Buffer | undefined } | undefined;
   const file = new BboltFile({
     sizeBytes,
@@ -189,5 +189,5 @@ function openUpload(store: Pick<KvStore, 'get'>, { id, sizeBytes }: Upload): Etc
     },
     close() {},
   });
-  return new EtcdBackup(file, id);
+  return new EtcdBackup(file);
 }

@@ -36,7 +36,7 @@ export interface Restore extends BackupReading, Pick<RestoreOptions, 'onProgress
   readonly clusterToken: string;
   /**
    * How much to add to the backup's revision. If this is above 0, all earlier revisions are marked
-   * as compacted. With `auto`, the revision jumps as `defaultBump` decides. The default is 0.
+   * as compacted. With `auto`, the revision jumps as `defaultJump` decides. The default is 0.
    */
   readonly bumpRevision?: number | 'auto';
 }
@@ -79,15 +79,18 @@ export async function restoreBackup(restore: Restore): Promise<number> {
       for (const path of paths) await requireEmpty(path, paths);
     }
     return await withBackup(restore.backup, restore, async (backup) => {
-      const bumpRevision =
-        wantedBump === 'auto' ? defaultBump(backup.revision, members.length) : wantedBump;
+      const jump =
+        wantedBump === 'auto'
+          ? defaultJump(backup.revision, members.length)
+          : { bumpRevision: wantedBump };
+      const { bumpRevision } = jump;
       const revision = backup.revision + bumpRevision;
       if (bumpRevision > 0 && revision > MAX_BUMPED_REVISION) {
         const sum = `${bumpRevision} and the backup's revision (${backup.revision})`;
         throw new ConfigError(`--bump-revision: the sum of ${sum} is above ${MAX_BUMPED_REVISION}`);
       }
       for (const path of paths) restrictToOwner(path);
-      await fillOrEmpty(dataDir, walDir, backup, { ...options, bumpRevision });
+      await fillOrEmpty(dataDir, walDir, backup, { ...options, ...jump });
       return revision;
     });
   } catch (thrown) {
@@ -101,20 +104,15 @@ export async function restoreBackup(restore: Restore): Promise<number> {
 /**
  * A single member derives its revision from the clock, like any other restore, so that a second
  * restore of the same backup lands above the first. Several members are restored at different
- * times and cannot talk to each other, so their revision must depend on the backup alone.
+ * times, so they begin with a fixed jump, and their cluster makes the rest of it when it starts.
  */
-function defaultBump(backupRevision: number, memberCount: number): number {
-  if (memberCount > 1) return FALLBACK_RAISE;
-  return raisedRevision(backupRevision, Date.now(), silentLogger) - backupRevision;
-}
-
-/**
- * Returns a `bumpRevision` that lands above the jumps of all earlier restores and repairs.
- * @param revision the result of restoring the same backup for several members, with `auto`
- */
-export function bumpAboveEarlierJumps(revision: number): number {
-  const backupRevision = revision - FALLBACK_RAISE;
-  return raisedRevision(revision, Date.now(), silentLogger) - backupRevision;
+function defaultJump(
+  backupRevision: number,
+  memberCount: number,
+): Pick<RestoreOptions, 'bumpRevision' | 'awaitsJump'> {
+  if (memberCount > 1) return { bumpRevision: FALLBACK_RAISE, awaitsJump: true };
+  const revision = raisedRevision(backupRevision, Date.now(), silentLogger);
+  return { bumpRevision: revision - backupRevision };
 }
 
 /** @param paths the member's data and log directories. One may be inside the other */

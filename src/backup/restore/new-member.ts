@@ -4,6 +4,7 @@ import { type StateRecord, stateWrite } from '../../kv/load.js';
 import { encodeMemberKey, encodeMemberRecord, type MemberRecord } from '../../kv/members.js';
 import type { KvStore, KvWrite } from '../../kv/ports.js';
 import { beginTimeline } from '../../kv/timeline.js';
+import { leaseMask } from '../../lib/lease-names.js';
 import { partsOf } from '../../lib/parts.js';
 import type { Disk } from '../../storage/disk.js';
 import { createMemberStore } from '../../storage/member-store.js';
@@ -22,10 +23,12 @@ export interface RestoreOptions extends ClusterMember {
   /**
    * The number to add to the backup's revision. If this number is above 0, all history counts as
    * compacted. This protects a client that has seen revisions newer than the backup: it gets an
-   * error, and never sees different changes under the same revision numbers. See `raftkv snapshot
-   * restore --bump-revision`.
+   * error, and never sees different changes under the same revision numbers. The leases then get
+   * new IDs too. See `raftkv snapshot restore --bump-revision`.
    */
   readonly bumpRevision: number;
+  /** See StateRecord in proto/store.proto. */
+  readonly awaitsJump?: boolean;
   /** See TimelineRecord. */
   readonly restoredFrom?: readonly bigint[];
   /** If set, the restored cluster starts with the alarm RESTORED. */
@@ -60,15 +63,17 @@ export async function restoreMember(
   });
 }
 
-async function fill(
-  kv: KvStore,
-  backup: EtcdBackup,
-  { members, bumpRevision, restoredFrom = [], automaticRestore, onProgress }: RestoreOptions,
-): Promise<void> {
+async function fill(kv: KvStore, backup: EtcdBackup, options: RestoreOptions): Promise<void> {
+  const { members, bumpRevision, restoredFrom = [], awaitsJump = false } = options;
+  const { automaticRestore, onProgress } = options;
+  const revision = backup.revision + bumpRevision;
+  // Members that are restored separately must derive the same mask.
+  const mask = bumpRevision === 0 ? 0n : leaseMask(crc32(String(revision)));
   let writtenBytes = 0;
-  let checksum = 0;
+  // Members that differ in `awaitsJump` must refuse each other, as if their data differed.
+  let checksum = Number(awaitsJump);
   let writing = Promise.resolve();
-  for (const batch of inBatches(backup.writes(bumpRevision === 0))) {
+  for (const batch of inBatches(backup.writes(mask))) {
     for (const { key, value } of batch) {
       checksum = crc32(key, checksum);
       for (const part of value?.length ? partsOf(value) : []) checksum = crc32(part, checksum);
@@ -85,11 +90,10 @@ async function fill(
   const records = members.map((member): KvWrite => {
     return { table: 'member', key: encodeMemberKey(member.id), value: encodeMemberRecord(member) };
   });
-  const revision = backup.state().revision + bumpRevision;
   // `origin` identifies the restored data, so all members that restore the same data get the same
   // value.
   const origin = BigInt.asUintN(64, (BigInt(revision) << 32n) | BigInt(checksum));
   const cause = { kind: 'restore', origin, from: restoredFrom } as const;
   const state = beginTimeline(backup.state(), revision, cause);
-  await kv.write([...records, stateWrite({ ...state, automaticRestore })]);
+  await kv.write([...records, stateWrite({ ...state, automaticRestore, awaitsJump })]);
 }

@@ -12,6 +12,7 @@ import { PART_BYTES, restoreCluster } from '../../client/restore.js';
 import { SystemClock } from '../../lib/clock.js';
 import { asError } from '../../lib/errors.js';
 import { formatId, formatPaddedId, shownName } from '../../lib/ids.js';
+import { leaseMask } from '../../lib/lease-names.js';
 import { MIN_FREE_BYTES } from '../../lib/limits.js';
 import { shellWord } from '../../lib/shell.js';
 import { pluralize } from '../../lib/text.js';
@@ -143,8 +144,9 @@ async function describeConsequences(
     '- The backup replaces all keys, leases, users and roles. All newer changes are lost.',
     `- The current state is first saved at "${saveTo}".`,
     '- Writes are refused until the restore ends.',
-    '- All client leases and locks end. A lock can be granted again while its previous owner',
-    '  still uses it. New fencing tokens are higher than the old ones.',
+    '- All clients lose their leases and locks. A lock can be granted again before its owner',
+    '  has noticed that. New fencing tokens are higher than the old ones.',
+    '- Nobody renews the leases of the backup. Their keys and locks stay until their TTL ends.',
     '- All watches and other streams are closed.',
     `- The revision jumps to about ${raised}.`,
   ];
@@ -176,7 +178,7 @@ async function execute(
   options: RunningRestore,
   signal: AbortSignal,
 ): Promise<number | null> {
-  const id = BigInt(randomInt(1, 2 ** 48));
+  const id = leaseMask(randomInt(2 ** 32));
   const file = await open(backup.path);
   let isFinishing = false;
   let saved = '';

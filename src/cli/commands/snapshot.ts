@@ -101,7 +101,8 @@ const directoryFlags = {
   'initial-advertise-peer-urls': value('peer URLs of the member', 'http://localhost:2380'),
   'bump-revision': parsed(
     (text, name) => (text === 'auto' ? text : wholeNumber().parse(text, name)),
-    'how much to increase the revision, which compacts the history; 0 keeps both',
+    'how much to increase the revision, which compacts the history and gives leases new IDs; ' +
+      '0 keeps all three',
     'auto',
   ),
   'mark-compacted': toggle('has no effect; a revision that jumps is always marked as compacted'),
@@ -194,19 +195,14 @@ const restore = defineCommand({
       );
     });
     note(`restored ${backup} (revision ${revision}) into ${dataDir} for member ${name}`);
-    if (bumpRevision === 'auto' && members.length > 1) await noteLimitOfJump(revision);
+    if (bumpRevision === 'auto' && members.length > 1) {
+      note('The revision jumps further when the cluster starts.');
+    }
+    if (isJump) {
+      note('The leases have new IDs, so their keys and locks stay only until their TTL ends.');
+    }
   },
 });
-
-/** Members that are restored separately cannot know of revisions far above their backup. */
-async function noteLimitOfJump(revision: number): Promise<void> {
-  const bump = (await backups()).bumpAboveEarlierJumps(revision);
-  note(
-    'If the cluster was restored or repaired after this backup was saved, it has used higher ' +
-      'revisions. In that case, restore every member with the same ' +
-      `--bump-revision ${bump}`,
-  );
-}
 
 const cancelRestore = defineCommand({
   usage: 'snapshot cancel-restore',

@@ -3,6 +3,7 @@
  * them, so all conclusions come from the forms of keys in src/coordination/recipes/own-keys.ts.
  */
 import { groupBy } from '../../lib/group-by.js';
+import { namesLease } from '../../lib/lease-names.js';
 import { type LockMode, lockOwners, type LockRequest } from '../../lib/lock-owners.js';
 import { mayRead } from './access.js';
 import { type Bytes, decodeText } from './bytes.js';
@@ -115,26 +116,27 @@ function queueId(name: Bytes, kind: Kind): string {
   return `${name}\0${kind === 'once' || kind === 'job' ? kind : 'queue'}`;
 }
 
-/** The lease ID as it appears in keys. Unlike `hexId`, it keeps a minus sign. */
-function suffixOf({ lease }: LeasedKey): string {
-  return BigInt(lease).toString(16);
+/** Returns the part before `separator`, if the key ends with that and the ID of its lease. */
+function beforeLeaseId({ key, lease }: LeasedKey, separator: string): Bytes | null {
+  const at = key.lastIndexOf(separator);
+  return at >= 0 && namesLease(key.slice(at + 1), BigInt(lease)) ? key.slice(0, at) : null;
 }
 
 function isBookkeeping(leased: LeasedKey): boolean {
-  return leased.key.endsWith(`@${suffixOf(leased)}`) || leased.key.includes(RESERVED);
+  return beforeLeaseId(leased, '@') !== null || leased.key.includes(RESERVED);
 }
 
 function toCandidate(leased: LeasedKey, all: ReadonlyMap<Bytes, LeasedKey>): Candidate | null {
   const { key, lease } = leased;
-  const suffix = suffixOf(leased);
+  // Unlike `hexId`, this keeps a minus sign.
+  const suffix = BigInt(lease).toString(16);
   // The value of a job's key is the label.
   if (key.includes(JOB_RUNS)) {
     return { leased, name: key.slice(0, key.indexOf(JOB_RUNS)), kind: 'job', label: leased };
   }
   if (isBookkeeping(leased)) return null;
   const name = key.slice(0, key.lastIndexOf('/'));
-  // The npm package etcd3 writes the lease ID in decimal.
-  if (key.endsWith(`/${suffix}`) || key.endsWith(`/${lease}`)) {
+  if (beforeLeaseId(leased, '/') !== null) {
     return { leased, name, kind: 'lock', label: all.get(`${name}@${suffix}`) };
   }
   if (GO_READER_OR_WRITER.test(key)) {

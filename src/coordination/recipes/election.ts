@@ -5,7 +5,7 @@ import { is, type Rules } from '../../lib/options.js';
 import { checkCall, TEXT } from '../arguments.js';
 import type { CloseOptions } from '../closing.js';
 import { type Context, iterate, run, untilClosed } from '../context.js';
-import { isUnrecoverable, leaseLost } from '../errors.js';
+import { isUnrecoverable, keyLost } from '../errors.js';
 import { outlastRefusals } from '../retry.js';
 import type { Call, Cancellable } from '../types.js';
 import { ifCreatedAt } from '../values.js';
@@ -168,7 +168,7 @@ export class LeaderTerm {
     const { key, token, ownLease: lease } = this.#lock;
     const txn = ifCreatedAt(key, token, opPut(key, value, { lease: lease.leaseId }));
     const { succeeded } = await run(this.#context, call, (operation) => operation.txn(txn));
-    if (!succeeded) throw leaseLost(`key ${key} was deleted`);
+    if (!succeeded) throw keyLost(key);
     this.#value = value;
   }
 }

@@ -3,7 +3,7 @@ import { Condition } from '../../lib/condition.js';
 import { onAbort, onAnyAbort } from '../../lib/on-abort.js';
 import { text } from '../codecs.js';
 import { Operation, runUntil } from '../context.js';
-import { CoordinationError, leaseLost } from '../errors.js';
+import { CoordinationError, keyLost } from '../errors.js';
 import { type Lease, revoke } from '../lease.js';
 import type { Entry } from '../types.js';
 import { ifCreatedAt, type Operations } from '../values.js';
@@ -297,13 +297,15 @@ export class ItemOwner {
   }
 
   /**
-   * Stops the work on items whose key was deleted, and forgets each item once its work has ended.
+   * Stops the work on items whose key was deleted or restored, and forgets each item once its work
+   * has ended.
    */
   #forgetDeleted(): void {
     for (const [item, owned] of this.#owned) {
-      if (this.#keys.entry(owned.key)?.createRevision === owned.token) continue;
+      const entry = this.#keys.entry(owned.key);
+      if (entry?.createRevision === owned.token && entry.lease === this.lease.id) continue;
       if (owned.isStopped) this.#owned.delete(item);
-      else owned.lose(leaseLost(`key ${owned.key} was deleted`));
+      else owned.lose(keyLost(owned.key));
     }
   }
 

@@ -1,16 +1,18 @@
 import { ignoreReason } from '../../client/errors.js';
 import { opDelete, opTxn } from '../../client/messages.js';
+import type { KeyValue } from '../../client/types.js';
 import { every } from '../../lib/clock.js';
 import { asError, messageOf } from '../../lib/errors.js';
 import { shortText } from '../../lib/logger.js';
 import { onAbort } from '../../lib/on-abort.js';
 import { toDate } from '../../lib/this-process.js';
 import { runUntil, setTimer, type Task } from '../context.js';
-import { isUnrecoverable, leaseLost, timedOut } from '../errors.js';
+import { isUnrecoverable, keyLost, timedOut } from '../errors.js';
 import type { Lease } from '../lease.js';
 import { ifCreatedAt, isCreatedAt, isModifiedAt, type Operations } from '../values.js';
 import { failuresOf, type Policy } from './job-policy.js';
 import { exists, type JobKeys, putFailure, putRecord, putSuccess, tickKey } from './job-state.js';
+import { isSameKey } from './lock-queue.js';
 import {
   type Claim,
   createClaim,
@@ -69,9 +71,11 @@ export class Attempt {
     this.startedAt = toDate(job.context.process.unixMs());
   }
 
-  onKeyDeleted(): void {
+  /** Stops the work unless `kv` is the run key as this attempt has created it. */
+  checkKey(kv: KeyValue | undefined): void {
+    if (isSameKey(kv, { createRevision: this.fields.token, lease: this.lease.leaseId })) return;
     // This attempt deletes the key itself after its work has ended.
-    if (this.#isWorking) this.#control.lose(leaseLost(`key ${this.fields.key} was deleted`));
+    if (this.#isWorking) this.#control.lose(keyLost(this.fields.key));
   }
 
   /** Runs the work, records its result, and releases the lease. Never rejects. */

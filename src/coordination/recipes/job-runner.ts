@@ -155,8 +155,7 @@ export class JobRunner extends Participant {
   async #stopWhatIsGone(operation: Operation, state: JobState): Promise<void> {
     const { keys } = this;
     for (const attempt of this.#attempts) {
-      const token = state.runs.get(attempt.tick)?.createRevision;
-      if (token !== attempt.fields.token) attempt.onKeyDeleted();
+      attempt.checkKey(state.runs.get(attempt.tick));
     }
     if (state.cursor !== undefined || this.#lastCursor?.clusterId !== state.clusterId) return;
     // A restore or a mistake can also delete the keys, and the job must then continue.

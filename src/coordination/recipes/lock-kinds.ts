@@ -1,10 +1,10 @@
 import type { Bytes, KeyValue } from '../../client/types.js';
+import { namesLease } from '../../lib/lease-names.js';
 import { type LockMode as Mode, lockOwners } from '../../lib/lock-owners.js';
 import type { QueueRules } from './lock-queue.js';
 import {
   candidateKeys,
   endsLikeMode,
-  namesLease,
   type OwnKeys,
   PLAIN_LOCK_VALUE,
   READ_WRITE_LOCK_VALUE,

@@ -2,12 +2,15 @@ import { compare, keyOf, opGet, opPut, opTxn, rangeResult } from '../../client/m
 import { toBuffer } from '../../client/ranges.js';
 import type { Bytes, GetRequestOptions, KeyValue, Txn, TxnResponse } from '../../client/types.js';
 import type { ResponseOp } from '../../rpc/generated/etcdserverpb.js';
-import { ifCreatedAt, isCreatedAt, type KeySelector, prefixRange } from '../values.js';
+import { isCreatedAt, type KeySelector, prefixRange } from '../values.js';
 
 /*
  * etcd's recipe for locks and elections: each client creates a key below a common prefix and
  * attaches it to the client's lease. The keys form a queue, ordered by create revision. A key
  * leaves the queue when it is deleted or its lease expires.
+ *
+ * A client owns the lock only if one revision shows both: its own key, with its create revision and
+ * its lease; and fewer older blockers than permits. `judge` is the only place that decides this.
  *
  * This file has two users: the coordinator's recipes, which send their requests through a client,
  * and the server's Lock and Election services, which run inside a member.
@@ -23,13 +26,18 @@ export interface QueueStore {
   readonly isUpToDate: boolean;
   txn(txn: Txn): Promise<TxnResponse>;
   /**
-   * Returns the keys that a client must wait for, newest first. `createRevision` is the create
-   * revision of the client's own key. If a store omits this method, the client waits for every
-   * older key with the queue's prefix, as in etcd.
+   * Returns the keys that a client had to wait for at `revision`, newest first, or undefined if
+   * that revision is compacted. `createRevision` is the create revision of the client's own key. If
+   * a store omits this method, the client waits for every older key with the queue's prefix, as in
+   * etcd.
    * @param found the older keys with that prefix that the caller has already read. The caller reads
    *   at most as many keys of each range as the lock has permits.
    */
-  blockers?(found: readonly KeyValue[], createRevision: number): Promise<readonly KeyValue[]>;
+  blockers?(
+    found: readonly KeyValue[],
+    createRevision: number,
+    revision: number,
+  ): Promise<readonly KeyValue[] | undefined>;
   /**
    * Resolves when a key in `range` is deleted at or after `startRevision`, and `isLast` returns
    * true for that deletion. Also resolves if the start revision was compacted.
@@ -64,10 +72,32 @@ export function exclusive(name: Bytes): QueueRules {
   return { prefix, blockedBy: prefix, permits: 1 };
 }
 
-/** A key in the queue. */
-export interface QueuedKey {
+/** A key as its client has created it. */
+export interface ClientKey {
   readonly key: Buffer;
   readonly createRevision: number;
+  readonly lease: bigint;
+}
+
+/**
+ * Whether `kv` is still the key that a client has created. A restored key is not, because its lease
+ * has a new ID.
+ */
+export function isSameKey(kv: KeyValue | undefined, own: Omit<ClientKey, 'key'>): boolean {
+  return kv?.createRevision === own.createRevision && kv.lease === own.lease;
+}
+
+/** The comparisons with which a transaction checks what `isSameKey` does. */
+export function isUnchanged({
+  key,
+  createRevision,
+  lease,
+}: ClientKey): NonNullable<Txn['compare']> {
+  return [isCreatedAt(key, createRevision), compare(key, 'lease', '=', lease)];
+}
+
+/** A key in the queue. */
+export interface QueuedKey extends ClientKey {
   /**
    * The predecessor of `key` in the queue at the time when `enqueue` created `key`. It is undefined
    * if there was no such key, or if `enqueue` did not read it.
@@ -120,46 +150,83 @@ export async function enqueue(
   const found = succeeded ? null : (rangeResult(responses[0])[0] ?? null);
   const { revision } = header;
   const createRevision = found?.createRevision ?? revision;
+  const own = { key, createRevision, lease };
   const read = keysIn(responses.slice(1, 1 + oldest.length));
-  const older = read.filter((kv) => kv.createRevision < createRevision);
-  const blockers = store.blockers ? await store.blockers(older, createRevision) : older;
-  const isOwner = isFree(rule, blockers);
-  const previous = succeeded && readsPrevious ? blockers[0] : undefined;
-  return { key, createRevision, previous, isOwner, revision, found };
+  const exists = found === null || isSameKey(found, own);
+  const { isOwner, blockers } = await judge(store, rule, own, { revision, exists, read });
+  const previous = succeeded && readsPrevious ? blockers?.[0] : undefined;
+  return { ...own, previous, isOwner, revision, found };
 }
 
 /**
  * Waits until the key owns the lock. Returns a revision at which the key was the owner, or null if
- * the key was deleted meanwhile. For a lock with a single permit, this function watches only the
- * key's predecessor in the queue.
+ * the client has lost the key meanwhile. For a lock with a single permit, this function watches
+ * only the key's predecessor in the queue.
  */
 export async function waitForOwnership(
   store: QueueStore,
   rule: QueueRules,
-  { key, createRevision, previous }: QueuedKey,
+  own: QueuedKey,
 ): Promise<number | null> {
-  if (previous) await untilReleased(store, rule, [previous], createRevision);
-  const limit = rule.permits;
-  const older = { sortOrder: 'DESCEND', limit, maxCreateRevision: createRevision - 1 } as const;
+  if (own.previous) await untilReleased(store, rule, [own.previous], own.createRevision);
   for (;;) {
-    const { header, succeeded, responses } = await store.txn(
-      ifCreatedAt(
-        key,
-        createRevision,
-        ...readKeys(rule, { ...older, serializable: store.isUpToDate }),
-      ),
-    );
-    if (!succeeded) return null;
-    const newest = keysIn(responses);
-    const found = store.blockers ? await store.blockers(newest, createRevision) : newest;
-    if (isFree(rule, found)) return header.revision;
-    await untilReleased(store, rule, found, header.revision);
+    const { revision, exists, isOwner, blockers } = await readStanding(store, rule, own);
+    if (isOwner) return revision;
+    if (!exists) return null;
+    await untilReleased(store, rule, blockers, revision);
   }
 }
 
-/** Whether a client that has only `blockers` ahead of it owns the lock. */
-function isFree({ permits, takesAllPermits }: QueueRules, blockers: readonly KeyValue[]): boolean {
-  return blockers.length < permits && !blockers.some((kv) => takesAllPermits?.(kv));
+/** What one revision shows of a client and its queue. */
+interface Sighting {
+  readonly revision: number;
+  /** Whether the client still has its key; see `isSameKey`. */
+  readonly exists: boolean;
+  /** The keys that the operations of `readKeys` have found. */
+  readonly read: readonly KeyValue[];
+}
+
+interface Standing extends Omit<Sighting, 'read'> {
+  readonly isOwner: boolean;
+  /** The keys that the client must wait for, newest first. */
+  readonly blockers: readonly KeyValue[];
+}
+
+/** Reads whether a client owns the lock now. */
+export async function readStanding(
+  store: QueueStore,
+  rule: QueueRules,
+  own: ClientKey,
+): Promise<Standing> {
+  const older = readKeys(rule, {
+    sortOrder: 'DESCEND',
+    limit: rule.permits,
+    maxCreateRevision: own.createRevision - 1,
+    serializable: store.isUpToDate,
+  });
+  for (;;) {
+    const { header, succeeded, responses } = await store.txn({
+      compare: isUnchanged(own),
+      success: older,
+    });
+    const sighting = { revision: header.revision, exists: succeeded, read: keysIn(responses) };
+    const { isOwner, blockers } = await judge(store, rule, own, sighting);
+    if (blockers) return { ...sighting, isOwner, blockers };
+  }
+}
+
+/** `blockers` is undefined if the revision was compacted before they could be read. */
+async function judge(
+  store: QueueStore,
+  { permits, takesAllPermits }: QueueRules,
+  { createRevision }: ClientKey,
+  { revision, exists, read }: Sighting,
+): Promise<{ readonly isOwner: boolean; readonly blockers: readonly KeyValue[] | undefined }> {
+  const older = read.filter((kv) => kv.createRevision < createRevision);
+  const blockers = store.blockers ? await store.blockers(older, createRevision, revision) : older;
+  if (!exists || blockers === undefined) return { isOwner: false, blockers };
+  const isOwner = blockers.length < permits && !blockers.some((kv) => takesAllPermits?.(kv));
+  return { isOwner, blockers };
 }
 
 /** @param blockers the blocking keys as they were at `revision`, newest first */

@@ -1,21 +1,29 @@
-import { hasReason } from '../../client/errors.js';
+import { hasReason, ignoreReason } from '../../client/errors.js';
 import { opDelete, opGet } from '../../client/messages.js';
 import type { KeyValue, Txn } from '../../client/types.js';
 import { onAbort } from '../../lib/on-abort.js';
 import { is, type Rules } from '../../lib/options.js';
 import { CALL, checkCall } from '../arguments.js';
 import { type Context, type Operation, runUntil, setCoarseTimer, untilClosed } from '../context.js';
-import { CoordinationError, hasCode, hasWaitedTooLong, leaseLost } from '../errors.js';
+import { CoordinationError, hasCode, hasWaitedTooLong, keyLost, leaseLost } from '../errors.js';
 import { Lease } from '../lease.js';
 import { outlastRefusals } from '../retry.js';
 import { unlessNested } from '../self-waits.js';
 import type { Call, Holder } from '../types.js';
-import { ifCreatedAt } from '../values.js';
+import { ifCreatedAt, type Operations } from '../values.js';
 import { Wait } from '../wait.js';
 import { labelKey, putLabel, readHolder, rethrowWithHolder, withLabel } from './holder.js';
 import { exclusiveLock, queueRules, type Wanted } from './lock-kinds.js';
-import { enqueue, type QueuePosition, type QueueStore, waitForOwnership } from './lock-queue.js';
-import { isOwn, ownAmong, type OwnKeys, readOldest, scanOldest } from './own-keys.js';
+import {
+  type ClientKey,
+  enqueue,
+  isUnchanged,
+  type QueuePosition,
+  type QueueStore,
+  readStanding,
+  waitForOwnership,
+} from './lock-queue.js';
+import { isOwn, ownAmong, type OwnKeys, readOldest, scanAt } from './own-keys.js';
 import { untilEvent } from './watch.js';
 import { supervise } from './work.js';
 
@@ -58,6 +66,21 @@ const LOCK: Rules<LockOptions> = { waitMs: is.number, ...TRY_LOCK };
 const WATCH_DELAY_MS = 100;
 
 /**
+ * How a client came to own a lock or a claim, and how it checks and ends that ownership.
+ * @internal
+ */
+export interface Ownership {
+  /**
+   * The client's key, and a revision at which the key was read. The read must have happened after
+   * the lease was granted.
+   */
+  readonly position: Pick<QueuePosition, 'key' | 'createRevision' | 'revision'>;
+  /** Resolves to whether the client is still the owner, and to the revision that shows this. */
+  readonly confirm: (operation: Operation) => Promise<{ isOwner: boolean; revision: number }>;
+  readonly release: Queued['release'];
+}
+
+/**
  * A lock that has been acquired. Locks are not reentrant: a second call of `lock` with the same
  * name waits until this lock is released, even if the call comes from the same process. If the
  * callback that holds the lock awaits that call, the call fails with `COORDINATION_CONFLICT`.
@@ -91,17 +114,12 @@ export class Lock implements AsyncDisposable {
   /** Undefined once it has been called. */
   #startWatch: (() => void) | undefined;
 
-  /**
-   * @param position this client's key, and a revision at which the key was read. The read must have
-   *   happened after the lease was granted
-   * @internal
-   */
+  /** @internal */
   constructor(
     context: Context,
     { name, work }: Pick<Wanted, 'name' | 'work'>,
     lease: Lease,
-    position: Pick<QueuePosition, 'key' | 'createRevision' | 'revision'>,
-    release: Queued['release'] = () => lease.close().then(() => false),
+    { position, confirm, release }: Ownership,
   ) {
     this.name = name;
     this.key = position.key.toString();
@@ -115,7 +133,7 @@ export class Lock implements AsyncDisposable {
     const removeListener = isFinite ? undefined : onAbort(closing.interrupted, stop);
     this.#startWatch = () => {
       this.#startWatch = undefined;
-      context.clock.defer(() => void this.#watchKey(context, position.revision));
+      context.clock.defer(() => void this.#watchKey(context, position.revision, confirm));
     };
     const cancelTimer = setCoarseTimer(context, WATCH_DELAY_MS, () => this.#startWatch?.());
     onAbort(lease.signal, () => {
@@ -170,7 +188,7 @@ export class Lock implements AsyncDisposable {
   async releaseAndCheck(): Promise<unknown> {
     const loss: unknown = this.ownLease.signal.reason;
     const wasDeleted = await this.#release();
-    return loss ?? (wasDeleted ? leaseLost(`key ${this.key} was deleted`) : undefined);
+    return loss ?? (wasDeleted ? keyLost(this.key) : undefined);
   }
 
   /** Calls {@link Lock.release}. */
@@ -178,19 +196,22 @@ export class Lock implements AsyncDisposable {
     return this.release();
   }
 
-  /** Watches the lock's key, and marks the lock as lost if another client deletes the key. */
-  async #watchKey(context: Context, seenAt: number): Promise<void> {
+  /**
+   * Watches the lock's key, and marks the lock as lost if another client deletes the key. After a
+   * gap in the watch, the data may have been restored or repaired, so ownership is checked again.
+   */
+  async #watchKey(context: Context, seenAt: number, confirm: Ownership['confirm']): Promise<void> {
     const { key, ownLease: lease } = this;
     if (lease.signal.aborted) return;
     try {
       await runUntil(untilClosed(context), [lease.signal], async (operation) => {
         while (!(await untilEvent(operation, seenAt + 1, { key, noPut: true }))) {
-          const { kv, revision } = await outlastRefusals(operation, () => operation.get(key));
-          if (kv?.createRevision !== this.token) break;
+          const { isOwner, revision } = await outlastRefusals(operation, () => confirm(operation));
+          if (!isOwner) break;
           seenAt = revision;
         }
       });
-      lease.lose(`key ${key} was deleted`);
+      lease.lose(keyLost(key).message);
     } catch (thrown) {
       // The lock counts as lost if its key cannot be watched, unless the coordinator is closed. A
       // closed coordinator ends the watch on purpose and revokes the lease itself.
@@ -307,7 +328,9 @@ async function contend(
       const position = await waitInQueue(context, wait, wanted, queued);
       lease.throwIfLost();
       context.signal.throwIfAborted();
-      return new Lock(context, wanted, lease, position, release);
+      const confirm = (operation: Operation) =>
+        readStanding(queueStore(operation, wanted), queueRules(wanted), position);
+      return new Lock(context, wanted, lease, { position, confirm, release });
     } catch (thrown) {
       const leaving = queued?.release();
       // After a timeout, wait until the key is deleted. Otherwise the caller's next attempt could
@@ -327,7 +350,7 @@ async function contend(
 interface Queued {
   readonly lease: Lease;
   readonly position: QueuePosition;
-  /** Deletes the key and its label. Resolves to true if the key turned out to be gone already. */
+  /** Deletes the key and its label. Resolves to true if the client had lost the key. */
   readonly release: () => Promise<boolean>;
 }
 
@@ -343,29 +366,39 @@ async function joinQueue(operation: Operation, wanted: Wanted, ttlMs?: number): 
   try {
     return await withLabel(putLabel(context, queue, leaseId), async (label) => {
       const position = await enqueue(store, queueRules(wanted), leaseId, value, label);
-      const { key, createRevision } = position;
+      // Only an attempt of this call can have created the key. Otherwise a repair has brought back
+      // the key of an earlier lock with the same lease, and its token is outdated.
+      if (position.found && !lease.mayHaveOtherKeys) throw leaseLost('a released key has returned');
       const deleteLabel = label.length > 0 ? [opDelete(labelKey(queue, leaseId))] : [];
-      const deletion = ifCreatedAt(key, createRevision, opDelete(key), ...deleteLabel);
-      const release = async (): Promise<boolean> => {
-        let wasDeleted = false;
-        await lease.release(async (call) => {
-          // The application's keys on the lease must not outlast the lock's key. So in that case
-          // only check the key, and let the revocation delete all keys together.
-          const txn = lease.mayHaveOtherKeys
-            ? ifCreatedAt(key, createRevision, opGet(key))
-            : deletion;
-          wasDeleted = !(await context.client.txn(txn, call)).succeeded;
-          return !wasDeleted;
-        });
-        if (wasDeleted) lease.reportLoss(leaseLost(`key ${key.toString()} was deleted`));
-        return wasDeleted;
-      };
-      return { lease, position, release };
+      return { lease, position, release: () => leaveQueue(context, lease, position, deleteLabel) };
     });
   } catch (thrown) {
     void lease.close();
     throw thrown;
   }
+}
+
+/** See `Queued.release`. */
+async function leaveQueue(
+  { client }: Context,
+  lease: Lease,
+  own: ClientKey,
+  deleteLabel: Operations,
+): Promise<boolean> {
+  const { key, createRevision } = own;
+  const wasLost = lease.signal.aborted;
+  let isLost = false;
+  await lease.release(async (call) => {
+    // The application's keys on the lease must not outlast the lock's key. So in that case only
+    // check the key, and let the revocation delete all keys together.
+    const success = lease.mayHaveOtherKeys ? [opGet(key)] : [opDelete(key), ...deleteLabel];
+    isLost = !(await client.txn({ compare: isUnchanged(own), success }, call)).succeeded;
+    // A restored key would block the lock for a TTL, although its client has now left.
+    if (isLost) await client.txn(ifCreatedAt(key, createRevision, ...success), call);
+    return !isLost;
+  });
+  if (isLost && !wasLost) lease.reportLoss(keyLost(key.toString()));
+  return isLost;
 }
 
 /**
@@ -387,7 +420,7 @@ async function waitInQueue(
       ),
     signal,
   );
-  if (revision === null) throw leaseLost(`key ${key.toString()} was deleted`);
+  if (revision === null) throw keyLost(key.toString());
   // This client now owns the lock, but its label (see holder.ts) still has the time at which the
   // wait began. Write the current time to the label. Do not await the write, because ownership does
   // not depend on it.
@@ -402,7 +435,7 @@ function queueStore(operation: Operation, { blockers, permits }: Wanted): QueueS
   return {
     isUpToDate: false, // requests may go to any member
     txn: (txn) => client.txn(txn, operation.harmless), // `joinQueue` sends the only write
-    async blockers(found, createRevision) {
+    async blockers(found, createRevision, revision) {
       if (found.length < permits) {
         return (await ownAmong(client, blockers, found, operation.series)).reverse();
       }
@@ -410,10 +443,9 @@ function queueStore(operation: Operation, { blockers, permits }: Wanted): QueueS
       // key. If the lock has several permits, all older keys must be read, because the deletion of
       // any of them can free a permit.
       if (permits === 1 && found.every((kv) => isOwn(blockers, kv))) return found;
-      // This scan may see a later revision than the one at which `found` was read. That is safe,
-      // because older keys can disappear in the meantime, but none can be added.
-      const { kvs } = await scanOldest(client, blockers, Infinity, operation.series);
-      return kvs.filter((kv) => kv.createRevision < createRevision).reverse();
+      const scan = scanAt(client, blockers, { revision }, operation.series);
+      const all = await scan.catch(ignoreReason('COMPACTED'));
+      return all?.kvs.filter((kv) => kv.createRevision < createRevision).reverse();
     },
     async untilDeleted(range, startRevision, isLast) {
       await untilEvent(operation, startRevision, {

@@ -16,6 +16,7 @@ import { isCreatedAt, isModifiedAt } from '../values.js';
 import { WAIT, Wait } from '../wait.js';
 import { putLabel, readHolder, readIfPermitted, rethrowWithHolder, withLabel } from './holder.js';
 import { Lock } from './lock.js';
+import { isSameKey } from './lock-queue.js';
 import { DONE } from './own-keys.js';
 import { untilEventWithin } from './watch.js';
 import { type Claim, createClaim, supervise } from './work.js';
@@ -243,7 +244,14 @@ async function tryToClaim(
   const [kv] = rangeResult(responses.at(-1));
   if (kv?.lease !== leaseId || lease.signal.aborted) return undefined;
   const position = { ...kv, revision: header.revision };
-  return new Lock(context, { name: key, work: 'finite' }, lease, position);
+  const confirm = async (check: Operation) => {
+    const { kv: current, revision } = await check.get(key);
+    // The record of this client has the claim's create revision, but another lease.
+    const isRecord = current?.createRevision === kv.createRevision && isDone(current);
+    return { isOwner: isRecord || isSameKey(current, kv), revision };
+  };
+  const release = () => lease.close().then(() => false);
+  return new Lock(context, { name: key, work: 'finite' }, lease, { position, confirm, release });
 }
 
 /**

@@ -1,7 +1,8 @@
 import type { Client } from '../../client/client.js';
-import { hasReason, ignoreReason } from '../../client/errors.js';
+import { ignoreReason } from '../../client/errors.js';
 import { pagesOf, prefixRange, toBuffer } from '../../client/ranges.js';
 import type { Bytes, CallOptions, GetResponse, KeyValue } from '../../client/types.js';
+import { HEX_LEASE_ID, namesLease } from '../../lib/lease-names.js';
 
 /*
  * Locks and elections keep their keys below `<name>/`, as etcd's recipes do. The same
@@ -23,8 +24,6 @@ export const RUN_KEYS = `${RESERVED}job/active/runs/`;
 export const DONE = 'done';
 /** Matches every lease ID that raftkv generates, and almost every one that etcd generates. */
 const CHOSEN_LEASE_ID = /^[1-9a-f][0-9a-f]{13,15}$/;
-/** Matches any lease ID, formatted as by Go's %x. */
-const ANY_LEASE_ID = /^-?[1-9a-f][0-9a-f]{0,15}$/;
 const CONCURRENT_READS = 32;
 
 /**
@@ -69,14 +68,6 @@ export function isOwn(keys: OwnKeys, kv: KeyValue): boolean {
 }
 
 /**
- * Whether `suffix` is the ID of `lease`, the lease that the key is attached to. The ID may be
- * written in hexadecimal or in decimal. The npm package `etcd3` uses decimal.
- */
-export function namesLease(suffix: string, lease: bigint): boolean {
-  return lease !== 0n && (suffix === lease.toString(16) || suffix === lease.toString());
-}
-
-/**
  * Returns the recipe's keys among `kvs`, oldest first. If a key may belong to an election leader
  * that has changed its lease, this function reads the key's first version to decide whether the key
  * belongs to the recipe.
@@ -107,7 +98,7 @@ const oldestFirst = (a: KeyValue, b: KeyValue) => a.createRevision - b.createRev
  */
 function mayHaveChangedLease(keys: OwnKeys, kv: KeyValue): boolean {
   if (keys.hasLeaders !== true || kv.version === 1 || kv.lease === 0n) return false;
-  return !isOwn(keys, kv) && ANY_LEASE_ID.test(keySuffix(keys, kv)) && kv.value.toString() !== DONE;
+  return !isOwn(keys, kv) && HEX_LEASE_ID.test(keySuffix(keys, kv)) && kv.value.toString() !== DONE;
 }
 
 /**
@@ -154,31 +145,38 @@ export async function readOldest(
   return scanOldest(client, keys, limit, call);
 }
 
-/**
- * Reads all keys with the prefix, page by page, and returns the oldest ones that belong to the
- * recipe, up to `limit` of them.
- */
+/** Like `scanAt` for the current revision, but starts again if that revision is compacted. */
 export async function scanOldest(
   client: Client,
   keys: OwnKeys,
   limit: number,
   call?: CallOptions,
 ): Promise<GetResponse> {
-  const { key, rangeEnd } = prefixRange(keys.prefix);
   for (;;) {
-    // Keep the first page, because only its header has the revision at which all pages are read.
-    let first: GetResponse | undefined;
-    let kvs: KeyValue[] = [];
-    try {
-      for await (const page of pagesOf(client, key, { rangeEnd }, call)) {
-        first ??= page;
-        kvs = [...kvs, ...(await ownAmong(client, keys, page.kvs, call))]
-          .sort(oldestFirst)
-          .slice(0, limit);
-      }
-      return { ...(first as GetResponse), kvs };
-    } catch (thrown) {
-      if (!hasReason(thrown, 'COMPACTED')) throw thrown;
-    }
+    const response = await scanAt(client, keys, { limit }, call).catch(ignoreReason('COMPACTED'));
+    if (response) return response;
   }
+}
+
+/**
+ * Reads all keys with the prefix, page by page, and returns the oldest ones that belong to the
+ * recipe, up to `limit` of them. Rejects if the revision is compacted.
+ */
+export async function scanAt(
+  client: Client,
+  keys: OwnKeys,
+  { limit = Infinity, revision = 0 }: { readonly limit?: number; readonly revision?: number },
+  call?: CallOptions,
+): Promise<GetResponse> {
+  const { key, rangeEnd } = prefixRange(keys.prefix);
+  // Keep the first page, because only its header has the revision at which all pages are read.
+  let first: GetResponse | undefined;
+  let kvs: KeyValue[] = [];
+  for await (const page of pagesOf(client, key, { rangeEnd, revision }, call)) {
+    first ??= page;
+    kvs = [...kvs, ...(await ownAmong(client, keys, page.kvs, call))]
+      .sort(oldestFirst)
+      .slice(0, limit);
+  }
+  return { ...(first as GetResponse), kvs };
 }

@@ -1,4 +1,5 @@
 import { CommandKind, SETTINGS_VERSION } from '../../kv/commands.js';
+import { raisedRevision } from '../../kv/timeline.js';
 import { asError } from '../../lib/errors.js';
 import { SetTimeline } from '../../rpc/generated/raftkv.commands.js';
 import { Member } from '../../rpc/generated/raftkv.store.js';
@@ -20,7 +21,8 @@ const STOP_POLL_MS = 50;
  * member publishes nothing. A member that cannot reach a majority publishes nothing either.
  *
  * If the timeline has no id yet, the member proposes one before publishing. As a result, every data
- * directory that has recorded an incarnation also knows its timeline.
+ * directory that has recorded an incarnation also knows its timeline. After a restore by hand, the
+ * same command makes the revision jump.
  */
 export async function runPublisher(
   context: MemberContext,
@@ -33,7 +35,9 @@ export async function runPublisher(
     const readError = await catchUp(context, barrier);
     if (readError) return readError;
     if (!consensus.isStopped && identity.timeline.id === 0n) {
-      const request = SetTimeline.encode({ id: BigInt(1 + random.below(2 ** 48 - 1)) });
+      const id = BigInt(1 + random.below(2 ** 48 - 1));
+      const revision = kv().awaitsJump ? raisedRevision(kv().revision, Date.now(), logger) : 0;
+      const request = SetTimeline.encode({ id, revision });
       const error = await tryPropose(propose, CommandKind.setTimeline, request);
       if (error) return error;
     }

@@ -50,7 +50,7 @@ export class SimRestorer implements Restorer {
     }
     const { index: appliedIndex, term: appliedTerm } = FIRST_ENTRY;
     const state = { ...emptyStateAt(backup.revision), appliedIndex, appliedTerm };
-    const content = { writes: () => [], state: () => state } as unknown as EtcdBackup;
+    const content = { ...backup, writes: () => [], state: () => state } as unknown as EtcdBackup;
     const bumpRevision = onRestore(cluster, backup) - backup.revision;
     await restoreMember(disk, content, { ...cluster, bumpRevision });
     return true;

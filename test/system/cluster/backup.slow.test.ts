@@ -214,26 +214,42 @@ test('a restore with --bump-revision compacts all earlier revisions', options, a
   assert.match(await printed('etcdutl', 'snapshot', 'status', again), /^\w+, 1000063, /);
 });
 
-test('the revision jumps by default, equally on all members', options, async (t) => {
-  const cluster = await restore(t, 'raftkv', backup, 3);
-  for (const { clientPort } of cluster.members) {
-    const { header } = await callOnce(clientPort, methods.range, { key: 'leased' });
-    assert.equal((header as Decoded)['revision'], LAST + 1_000_000_000n);
-    const old = callOnce(clientPort, methods.range, { key: 'leased', revision: LAST });
-    await assert.rejects(old, /required revision has been compacted/);
-  }
-  await assertMembersEqual(cluster);
-});
+for (const members of [1, 3]) {
+  test(`a second restore by hand repeats no revision (members: ${members})`, options, async (t) => {
+    let highest = LAST + 1_000_000_000n;
+    for (let round = 0; round < 2; round++) {
+      const cluster = await restore(t, 'raftkv', backup, members);
+      const { header } = await first(cluster).call(methods.put, { key: 'new' });
+      const revision = (header as Decoded)['revision'] as bigint;
+      assert.ok(revision > highest, `${revision} is not above ${highest}`);
+      highest = revision;
+      for (const member of cluster.members) {
+        const old = member.call(methods.range, { key: 'leased', revision: LAST });
+        await assert.rejects(old, /required revision has been compacted/);
+      }
+      await assertMembersEqual(cluster);
+      await cluster.destroy();
+    }
+  });
+}
 
-test('a single member that restores a backup again repeats no revision', options, async (t) => {
-  let highest = LAST + 1_000_000_000n;
-  for (let round = 0; round < 2; round++) {
-    const { clientPort } = first(await restore(t, 'raftkv', backup, 1));
-    const { header } = await callOnce(clientPort, methods.put, { key: 'new' });
-    const revision = (header as Decoded)['revision'] as bigint;
-    assert.ok(revision > highest, `${revision} is not above ${highest}`);
-    highest = revision;
-  }
+test('a majority that is restored by hand jumps once, and the rest follows', options, async (t) => {
+  const cluster = await Cluster.prepare({ program: 'raftkv', members: 3 });
+  t.after(() => cluster.destroy());
+  const [late, ...majority] = cluster.members as [MemberProcess, ...MemberProcess[]];
+  const revisionAt = async (member: MemberProcess) =>
+    ((await member.call(methods.range, { key: 'leased' }))['header'] as Decoded)['revision'];
+  const restoreAndStart = async (members: readonly MemberProcess[]) => {
+    for (const member of members) await raftkv(restoring(backup, member));
+    for (const member of members) member.start();
+    await cluster.ready();
+  };
+  await restoreAndStart(majority);
+  const revision = await revisionAt(majority[0]!);
+  await Promise.all(majority.map((member) => member.kill()));
+  for (const member of majority) member.start();
+  await restoreAndStart([late]);
+  for (const member of cluster.members) assert.equal(await revisionAt(member), revision);
 });
 
 test(

@@ -50,7 +50,7 @@ const CLUSTER_EVENTS: Record<
     async (cluster) => void (await (await backUp(cluster))()),
     {
       ...AFTER_LOSS,
-      job: 'runs 1, reports GAVE_UP, LEASE_LOST, reports LEASE_LOST',
+      job: 'runs 1, LEASE_LOST, reports LEASE_LOST, reports GAVE_UP',
       watch: 'synced, resync, synced, put',
     },
   ],

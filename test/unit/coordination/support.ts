@@ -4,6 +4,7 @@ import { PART_BYTES, restoreCluster } from '../../../src/client/restore.js';
 import type { CoordinatorOptions } from '../../../src/coordination/context.js';
 import { createCoordinator } from '../../../src/coordination/coordinator.js';
 import type { LeaderTerm, LeadOptions, Namespace } from '../../../src/coordination/index.js';
+import { leaseMask } from '../../../src/lib/lease-names.js';
 import type { Logger } from '../../../src/lib/logger.js';
 import { MaintenanceService } from '../../../src/rpc/generated/etcdserverpb.js';
 import type { TestCluster } from '../../../src/testing/index.js';
@@ -48,7 +49,7 @@ export async function backUp(cluster: TestCluster): Promise<() => Promise<unknow
   const bytes = Buffer.concat(blobs);
   const restore = () =>
     restoreCluster(cluster.client(), {
-      id: BigInt(Math.ceil(cluster.now)),
+      id: leaseMask(Math.ceil(cluster.now)),
       backup: 'a test',
       sizeBytes: bytes.length,
       read: async (offset) => bytes.subarray(offset, offset + PART_BYTES),
