@@ -1,3 +1,4 @@
+import { randomBytes } from 'node:crypto';
 import {
   closeSync,
   existsSync,
@@ -7,7 +8,7 @@ import {
   openSync,
   readFileSync,
 } from 'node:fs';
-import { type FileHandle, open, rename, rm, stat } from 'node:fs/promises';
+import { type FileHandle, open, readdir, rename, rm, stat } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
@@ -89,17 +90,46 @@ export async function renameFile(from: string, to: string): Promise<void> {
 
 /** Suffix of a file that is not complete. */
 export const PARTIAL = '.part';
+/** The ending of a temporary file. Only those of `replaceFile` have the part in parentheses. */
+export const PARTIAL_ENDING = /(\.raftkv-[0-9a-f]{8})?\.part$/;
+/** A partial file counts as abandoned if it has not been modified for this long. */
+export const ABANDONED_MS = 3_600_000;
+
+type FileWriter = (file: FileHandle, partialPath: string) => Promise<unknown>;
 
 /**
  * Replaces the file at `path` atomically and durably. The `write` callback fills a temporary file
  * in the same directory. The new file is readable only by its owner. If anything fails, the
- * temporary file is removed.
+ * temporary file is removed. If several writers overlap, the last one to finish wins.
  */
-export async function replaceFile(
+export async function replaceFile(path: string, write: FileWriter): Promise<void> {
+  // Ignore a failure, because the abandoned files may belong to another user.
+  await removeAbandoned(dirname(path)).catch(() => undefined);
+  await replaceLockedFile(
+    path,
+    write,
+    `${path}.raftkv-${randomBytes(4).toString('hex')}${PARTIAL}`,
+  );
+}
+
+/** Removes the temporary files that `replaceFile` has left in processes that were killed. */
+async function removeAbandoned(directory: string): Promise<void> {
+  for (const name of await readdir(directory)) {
+    if (!PARTIAL_ENDING.exec(name)?.[1]) continue;
+    const path = join(directory, name);
+    if (Date.now() - (await stat(path)).mtimeMs > ABANDONED_MS) await rm(path);
+  }
+}
+
+/**
+ * Like `replaceFile`, for a file that has only one writer at a time, such as a file in a locked
+ * data directory. Each write uses the same temporary name.
+ */
+export async function replaceLockedFile(
   path: string,
-  write: (file: FileHandle, partialPath: string) => Promise<unknown>,
+  write: FileWriter,
+  partialPath = path + PARTIAL,
 ): Promise<void> {
-  const partialPath = path + PARTIAL;
   const file = await retryForDescriptor(() => open(partialPath, 'w', 0o600));
   try {
     try {

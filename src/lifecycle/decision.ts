@@ -202,6 +202,12 @@ export type UnusableDecision =
  */
 export class AbandonedClusterError extends MemberError {}
 
+/**
+ * The error with which a member stops if a peer reports its removal, but does not show that the
+ * cluster has all entries of the member's log.
+ */
+export class RemovedWithOwnLogError extends MemberError {}
+
 export class AddressChangedError extends MemberError {
   constructor() {
     super('MEMBER_STOPPED', 'restarting the member, because this machine has a new address');

@@ -13,6 +13,7 @@ import {
   AddressChangedError,
   isSupersededError,
   type NewIdentity,
+  RemovedWithOwnLogError,
 } from './decision.js';
 import { JoiningMember, randomId } from './joining-member.js';
 import { decideForUnusableData } from './member-rules.js';
@@ -359,7 +360,10 @@ export class Lifecycle<Served> {
     const { logger, folders, wallClock } = this.ports;
     const fields = { code: reason.code, reason: reason.message };
     logger.warn(fields, 'this member cannot continue; rejoining the cluster as a new member');
-    await (isKept ? setDataAside(folders, wallClock()) : folders.discard());
+    // A member that has applied its own removal has a prefix of the cluster's log.
+    const isRedundant =
+      reason.code === 'MEMBER_REMOVED' && !(reason instanceof RemovedWithOwnLogError);
+    await (isKept ? setDataAside(folders, wallClock(), isRedundant) : folders.discard());
     return { name: 'opening', repair: null };
   }
 }

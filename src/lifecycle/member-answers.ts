@@ -36,6 +36,7 @@ export class MemberAnswers implements JoinHandler {
       leaderId: consensus.leaderId ?? 0n,
       firstRevision: isNew ? revision : 0,
       revision,
+      log: consensus.log.summary(),
       incarnationId: identity.incarnation.id,
       configuration: { outgoingVoters: [], ...consensus.configuration },
     };

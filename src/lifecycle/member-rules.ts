@@ -2,6 +2,7 @@
  * The rules for a process that has data. They decide whether the process's member may stay in its
  * cluster, and when the data may be set aside.
  */
+import { isDeepStrictEqual } from 'node:util';
 import { formatId } from '../lib/ids.js';
 import { majoritySize } from '../lib/voters.js';
 import { MemberError } from '../member/errors.js';
@@ -16,6 +17,7 @@ import {
   type MemberDecision,
   type MemberState,
   type Policy,
+  RemovedWithOwnLogError,
   type SelfManagedPolicy,
   type UnusableDecision,
   type UnusableState,
@@ -177,10 +179,22 @@ function whyCopy({ own }: MemberState, other: MemberAnswer) {
  * from the majority's log.
  */
 function whyRemoved({ own }: MemberState, members: MemberAnswer[]) {
-  const isRemoved = members
+  const witness = members
     .filter(({ cluster }) => relate(own.cluster, cluster) === 'same' && !cluster.isLeaderless)
-    .some(({ cluster }) => cluster.removedIds.includes(own.id));
-  return isRemoved && !hasLeader(own) ? new MemberError('MEMBER_REMOVED', REMOVED_TEXT) : null;
+    .find(({ cluster }) => cluster.removedIds.includes(own.id));
+  if (!witness || hasLeader(own)) return null;
+  const Removal = hasLogOf(witness, own) ? MemberError : RemovedWithOwnLogError;
+  return new Removal('MEMBER_REMOVED', REMOVED_TEXT);
+}
+
+/**
+ * Whether `peer` has the last entry of the log of `own`, and therefore all of its entries (Log
+ * Matching, Figure 3). The checksums distinguish terms that were used again after a rollback.
+ */
+function hasLogOf({ log: peer }: Replica, { log: own }: Replica): boolean {
+  if (!peer || !own || peer.lastIndex < own.lastIndex) return false;
+  const entry = peer.termHistory.findLast(({ index }) => index <= own.lastIndex);
+  return isDeepStrictEqual(entry, own.termHistory.at(-1));
 }
 
 /**

@@ -7,7 +7,8 @@ import { voterSets } from '../raft/node.js';
 import type { Loaded } from '../raft/ports.js';
 import type { Disk } from '../storage/disk.js';
 import { OtherMemberError } from '../storage/errors.js';
-import { createMemberStore, readMemberMarker } from '../storage/member-store.js';
+import { createMemberStore, MEMBER_FILE, readMemberMarker } from '../storage/member-store.js';
+import { CHECKPOINT_FILE } from '../storage/raft-records.js';
 import { RaftStoreOnDisk } from '../storage/raft-store.js';
 import { requireSupported } from './command-version.js';
 import { KeySpace, NO_DATA } from './key-space.js';
@@ -23,6 +24,8 @@ export interface MemberDisk {
   readonly loaded: Loaded;
   readonly raftStore: RaftStoreOnDisk;
   readonly keySpace: KeySpace;
+  /** Rejects if the next start would not find the data that this member is using. */
+  readonly requirePresent: () => Promise<void>;
   close(): Promise<void>;
 }
 
@@ -85,7 +88,8 @@ export async function openMemberDisk(
     if (kv.members().length > 0 && !kv.removedMembers.has(memberId)) {
       requireSupported(kv.commandVersion, options.tuning?.commandVersion);
     }
-    return { loaded, raftStore, keySpace, close };
+    const requirePresent = async () => disk.requirePresent?.([MEMBER_FILE, CHECKPOINT_FILE]);
+    return { loaded, raftStore, keySpace, requirePresent, close };
   } catch (error) {
     await close();
     throw error;

@@ -59,7 +59,7 @@ export type MemberParts = ReturnType<typeof wire>;
 export function wire(
   local: LocalContext,
   environment: Environment,
-  { keySpace, raftStore, loaded }: MemberDisk,
+  { keySpace, raftStore, loaded, requirePresent }: MemberDisk,
   onFailure: (error: Error) => void,
   leave: (reason: RaftkvError) => void,
 ) {
@@ -263,6 +263,7 @@ export function wire(
       runMaintenance(context, applier, async () => {
         compactor?.step();
         corruption.step();
+        await requirePresent();
         await diskSpace.step();
         noSpaceAlarm.step();
         await keySpace.views.limit(clock.now(), diskSpace.isLow);

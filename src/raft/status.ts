@@ -32,6 +32,7 @@ export type LogView = Pick<
   | 'termAt'
   | 'configurationAt'
   | 'changesAfter'
+  | 'summary'
 >;
 
 /**

@@ -2,13 +2,13 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { ConfigError } from '../config/errors.js';
 import { type Bootstrap, requireBootstrap, type ServerConfig } from '../config/server-config.js';
-import { renameFile, replaceFile, syncFile } from '../lib/files.js';
+import { renameFile, replaceLockedFile, syncFile } from '../lib/files.js';
 import type { Logger } from '../lib/logger.js';
 import type { DataFolders } from '../lifecycle/set-aside.js';
 import { StorageError } from '../raft/errors.js';
 import { ETCD_FOLDER, storedIdentity } from '../storage/data-directory.js';
 import { DamageError } from '../storage/errors.js';
-import { SET_ASIDE } from '../storage/files.js';
+import { exists, SET_ASIDE } from '../storage/files.js';
 import { MEMBER_FILE, type MemberMarker } from '../storage/member-store.js';
 import { setAside } from '../storage/set-aside.js';
 
@@ -55,21 +55,17 @@ export async function checkBeforeStart(config: ServerConfig): Promise<void> {
 }
 
 /** The name prefix of archived data folders. Only an operator deletes such a folder. */
-export const OTHER_CLUSTER = `${SET_ASIDE}-`;
+export const ARCHIVE_PREFIX = `${SET_ASIDE}-`;
 
 export function dataFolders(config: ServerConfig, logger: Logger): DataFolders {
   const { dataDir, walDir } = config;
   const aside = join(dataDir, SET_ASIDE);
   return {
     readMarker: (folder) =>
-      storedIdentity(folder === 'current' ? dataDir : aside).catch((thrown: unknown) => {
-        // Rethrow the error if the data in `set-aside` are intact but cannot be read right now.
-        // Returning null would report them as missing, and the caller could then replace them.
-        if (folder === 'setAside' && !(thrown instanceof DamageError)) throw thrown;
-        return null;
-      }),
+      storedIdentity(folder === 'current' ? dataDir : aside).catch(() => null),
+    exists: (name) => exists(join(dataDir, name)),
     writeFile: (name, content) =>
-      replaceFile(join(dataDir, name), (file) => file.writeFile(content)),
+      replaceLockedFile(join(dataDir, name), (file) => file.writeFile(content)),
     async moveAside() {
       await setAside(config, true);
       logger.warn({ path: aside }, 'moved the data aside');
@@ -81,7 +77,7 @@ export function dataFolders(config: ServerConfig, logger: Logger): DataFolders {
       // shows that the archiving is not finished.
       for (const directory of [walDir ?? dataDir, dataDir]) {
         if (!existsSync(join(directory, SET_ASIDE))) continue;
-        await renameFile(join(directory, SET_ASIDE), join(directory, OTHER_CLUSTER + suffix));
+        await renameFile(join(directory, SET_ASIDE), join(directory, ARCHIVE_PREFIX + suffix));
         await syncFile(directory);
       }
     },

@@ -182,4 +182,9 @@ export interface Disk {
   sizeOf(name: string): Promise<number>;
   /** Returns the number of bytes that can still be written to the file system. */
   freeBytes(): Promise<number>;
+  /**
+   * Rejects with a StorageError if one of `files` is missing, or if an open database was deleted,
+   * moved or replaced. Only a disk that other programs can change has this method.
+   */
+  requirePresent?(files: readonly string[]): Promise<void>;
 }

@@ -2,18 +2,13 @@ import { createReadStream } from 'node:fs';
 import { readdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { RaftkvError } from '../../lib/errors.js';
-import { makeDirectory, PARTIAL, replaceFile } from '../../lib/files.js';
+import { ABANDONED_MS, makeDirectory, PARTIAL_ENDING, replaceFile } from '../../lib/files.js';
 import { freeBytesAt, nullIfMissing, removeDurably } from '../../storage/files.js';
-import { parseBackupName } from '../names.js';
+import { parseBackupName, SAVED_BY_HAND } from '../names.js';
 import { type FileReader, type FileStore, type ListedFile, type StoredFile } from './store.js';
 
 /** The free space that must remain on the file system after a backup. */
 const RESERVE_BYTES = 64 * 1024 * 1024;
-/**
- * Another member's incomplete backup file counts as abandoned if it has not been modified for this
- * long.
- */
-const ABANDONED_MS = 3_600_000;
 
 /** The file system has too little free space for a backup. Nothing was written. */
 class NoRoomError extends RaftkvError {
@@ -89,10 +84,12 @@ export class BackupFolder implements FileStore {
   async #removeAbandoned(nextName: string): Promise<void> {
     const next = parseBackupName(nextName);
     for (const { name, modifiedTime } of (await this.list()) ?? []) {
-      const begun = name.endsWith(PARTIAL) && parseBackupName(name.slice(0, -PARTIAL.length));
+      const begun = PARTIAL_ENDING.test(name) && parseBackupName(name.replace(PARTIAL_ENDING, ''));
       if (!begun) continue;
       const isOwn = begun.member === next?.member && begun.timelineId === next.timelineId;
-      if (isOwn || Date.now() - modifiedTime > ABANDONED_MS) await this.remove(name);
+      // A member takes one backup at a time, but commands may overlap.
+      const isKilled = isOwn && begun.member !== SAVED_BY_HAND;
+      if (isKilled || Date.now() - modifiedTime > ABANDONED_MS) await this.remove(name);
     }
   }
 }

@@ -12,8 +12,8 @@ import { asError } from '../../lib/errors.js';
 import { MAX_HAND_OVER_MS, MAX_UNREACHABLE_MS } from '../../lib/limits.js';
 import type { Logger } from '../../lib/logger.js';
 import { shellWord } from '../../lib/shell.js';
-import { keepOtherCluster } from '../../lifecycle/set-aside.js';
-import { checkBeforeStart, dataFolders, OTHER_CLUSTER } from '../../server/data-directory.js';
+import { keepOnlyCopy } from '../../lifecycle/set-aside.js';
+import { ARCHIVE_PREFIX, checkBeforeStart, dataFolders } from '../../server/data-directory.js';
 import { type Server, startServer } from '../../server/server.js';
 import { hasData } from '../../storage/data-directory.js';
 import { DirectoryLockedError } from '../../storage/errors.js';
@@ -189,13 +189,13 @@ async function runMember(
 }
 
 async function removeFiles(config: ServerConfig, logger: Logger): Promise<void> {
-  await keepOtherCluster(dataFolders(config, logger), Date.now());
-  const isKept = (name: string) => name.startsWith(OTHER_CLUSTER);
+  await keepOnlyCopy(dataFolders(config, logger), Date.now());
+  const isKept = (name: string) => name.startsWith(ARCHIVE_PREFIX);
   const paths = await removeTemporaryDirectory(config.dataDir, isKept);
   if (paths.length === 0) return;
   logger.warn(
     { paths },
-    'keeping the data of an earlier cluster; delete these paths if nobody needs them',
+    'keeping old data that the cluster may lack; delete these paths if nobody needs them',
   );
 }
 
@@ -229,7 +229,7 @@ async function warnOfUnusedFiles({ dataDir }: ServerConfig, logger: Logger): Pro
     'If the package name, or the name, peer address or temporary folder of this replica has ' +
     'changed, replace temporary with a dataDir that names the directory that it used before. ' +
     'Do not delete directories that belong to other, stopped replicas or applications. ' +
-    'A folder named set-aside-* contains the data of an earlier cluster';
+    'A folder named set-aside-* may contain the only copy of some writes';
   logger.warn(
     { dataDir, unused, remedy },
     'starting without data, although unused data directories exist',

@@ -1,6 +1,6 @@
 import { link, readFile, rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import { PARTIAL, replaceFile, retryForDescriptor, syncFile } from '../../lib/files.js';
+import { PARTIAL, replaceLockedFile, retryForDescriptor, syncFile } from '../../lib/files.js';
 import { joined } from '../../lib/parts.js';
 import type { BatchOperation, Database } from '../disk.js';
 import { namesIn } from '../files.js';
@@ -43,7 +43,7 @@ export async function keepLogs(location: string, manifest: Buffer): Promise<void
     await syncFile(path);
     // Not every file system has hard links.
     await link(path, path + KEPT).catch(() =>
-      replaceFile(path + KEPT, async (file) => file.writeFile(await readFile(path))),
+      replaceLockedFile(path + KEPT, async (file) => file.writeFile(await readFile(path))),
     );
   }
   await syncFile(location);

@@ -2,7 +2,7 @@ import { randomInt } from 'node:crypto';
 import { mkdir, readdir, readFile, rm, stat } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { Level } from 'level';
-import { makeDirectory, replaceFile, retryForDescriptor, syncFile } from '../../lib/files.js';
+import { makeDirectory, replaceLockedFile, retryForDescriptor, syncFile } from '../../lib/files.js';
 import { exponentialBounds, Histogram } from '../../lib/histogram.js';
 import { type Database, type Disk, isRaftDatabase, type UnreadableEnd } from '../disk.js';
 import { exists, freeBytesAt, namesIn, nullIfMissing } from '../files.js';
@@ -18,6 +18,7 @@ import {
 import { removeLinkedCopy } from './linked-copy.js';
 import { withNewestManifest } from './manifest.js';
 import { Preallocation } from './preallocation.js';
+import { isMissing, lostError, Presence } from './presence.js';
 import { PrivateFiles } from './private-files.js';
 import { findUnreadableEnd, isWriteAheadLog } from './write-ahead-log.js';
 
@@ -141,6 +142,7 @@ export async function openDataDirectory(
 /** A data directory on a real file system. Each database in it is a separate LevelDB instance. */
 export class LevelDisk implements Disk {
   readonly meters = new DiskMeters();
+  readonly #presence = new Presence();
 
   constructor(
     readonly path: string,
@@ -189,8 +191,9 @@ export class LevelDisk implements Disk {
       this.privateFiles?.protect(location);
       const level = await (create ? open() : withNewestManifest(location, open));
       const database = this.#toDatabase(level, isLog);
-      if (create) return database;
       try {
+        await this.#presence.add(level, isLog);
+        if (create) return database;
         await completeRecovery(location, database);
         await database.rewriteSplitKeys();
       } catch (thrown) {
@@ -252,7 +255,7 @@ export class LevelDisk implements Disk {
   }
 
   writeFile(name: string, content: Buffer): Promise<void> {
-    return replaceFile(this.describeLocation(name), (file) => file.writeFile(content));
+    return replaceLockedFile(this.describeLocation(name), (file) => file.writeFile(content));
   }
 
   async sizeOf(name: string): Promise<number> {
@@ -266,6 +269,14 @@ export class LevelDisk implements Disk {
 
   async freeBytes(): Promise<number> {
     const paths = new Set([this.path, this.logDir]);
-    return Math.min(...(await Promise.all(Array.from(paths, freeBytesAt))));
+    const measure = (path: string) =>
+      freeBytesAt(path).catch((thrown: unknown) => {
+        throw isMissing(thrown) ? lostError(path) : thrown;
+      });
+    return Math.min(...(await Promise.all(Array.from(paths, measure))));
+  }
+
+  requirePresent(files: readonly string[]): Promise<void> {
+    return this.#presence.require(files.map((name) => this.describeLocation(name)));
   }
 }

@@ -313,6 +313,7 @@ export class Replica extends Machine {
         return readMemberMarker({ path: '', readFile: async (name) => files?.get(name) ?? null });
       },
       writeFile: async (name, content) => void this.volume.files.set(name, content),
+      exists: async (name) => this.volume.files.has(name),
       moveAside: () => {
         this.#checkOtherCopy();
         this.folders.set(SET_ASIDE, this.volume);
@@ -320,6 +321,7 @@ export class Replica extends Machine {
       },
       discard: replace,
       archive: async (suffix) => {
+        if (!this.folders.has(SET_ASIDE)) return;
         this.folders.set(`${SET_ASIDE}-${suffix}`, this.folders.get(SET_ASIDE)!);
         this.folders.delete(SET_ASIDE);
       },

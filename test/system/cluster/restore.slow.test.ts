@@ -99,10 +99,11 @@ test(
     const never = join(origin.directory, 'never.db');
     const flags = [`--endpoints=${origin.endpoints.join()}`, '--dial-timeout=5m'];
     const saving = spawn(process.execPath, [executable, ...flags, 'snapshot', 'save', never]);
-    await lone.until('is asked for a snapshot', () => existsSync(`${never}.part`));
+    const hasFile = () => readdirSync(origin.directory).some((name) => name.startsWith('never.db'));
+    await lone.until('is asked for a snapshot', hasFile);
     saving.kill('SIGINT');
     assert.deepEqual(await once(saving, 'exit'), [5, null]);
-    assert.ok(!existsSync(never) && !existsSync(`${never}.part`));
+    assert.ok(!hasFile());
     await lone.kill();
 
     const cluster = await prepared(t, 3);

@@ -57,8 +57,21 @@ test('a backup removes files that killed members have left behind, but not files
   const path = await temporaryDirectory(t);
   const partOf = (member: string) => `${NAME.replace('n-1', member).replace('r42', 'r41')}.part`;
   const [own, busy, abandoned] = [partOf('n-1'), partOf('n-2'), partOf('n-3')];
+  writeFileSync(join(path, own.replace('.part', '.raftkv-0123abcd.part')), '');
   for (const name of [own, busy, abandoned, 'notes.part']) writeFileSync(join(path, name), '');
   for (const name of [abandoned, 'notes.part']) utimesSync(join(path, name), 0, 0);
   await (await open(path)).write(NAME, content(), 0);
   assert.deepEqual(readdirSync(path).sort(), [NAME, busy, 'notes.part']);
+});
+
+test('backups that are saved by hand may overlap, even under one name', async (t) => {
+  const path = await temporaryDirectory(t);
+  const name = NAME.replace('n-1', 'snapshot');
+  const store = await open(path);
+  async function* overtaken() {
+    await store.write(name, content(), 0);
+    yield* content();
+  }
+  await store.write(name, overtaken(), 0);
+  assert.deepEqual(readdirSync(path), [name]);
 });

@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { replaceFile } from '../../../src/lib/files.js';
+import { temporaryDirectory } from '../storage/fixtures.js';
 
 test('replaces a file only when its new content is complete', async (t) => {
   const folder = await mkdtemp(join(tmpdir(), 'raftkv-files-'));
@@ -36,4 +37,17 @@ test('replaces a file that another program has open for a moment', async (t) => 
   await Promise.race([replaced, sleep(100)]).finally(() => scanner.close());
   await replaced;
   assert.equal(await readFile(path, 'utf8'), 'new');
+});
+
+test('writers of one file that overlap do not mix their contents', async (t) => {
+  const folder = await temporaryDirectory(t);
+  const path = join(folder, 'a');
+  await replaceFile(path, async (first) => {
+    await first.writeFile('first, ');
+    await replaceFile(path, (second) => second.writeFile('second'));
+    await first.writeFile('and longer');
+    assert.equal(await readFile(path, 'utf8'), 'second');
+  });
+  assert.equal(await readFile(path, 'utf8'), 'first, and longer');
+  assert.deepEqual(await readdir(folder), ['a']);
 });
