@@ -53,7 +53,10 @@ export async function viewAllEndpoints(globals: Globals) {
       if (hasCode(error, 'CLIENT_ABORTED')) note(`cannot check ${endpoint}: no answer in time`);
     }
     const identities = answers.map(({ answer }) => answer);
-    const isSplit = identities.some((a) => identities.some((b) => areInDifferentClusters(a, b)));
+    const lacking = await Promise.all(identities.map((at) => lacksMember(globals, at, identities)));
+    const isSplit =
+      lacking.includes(true) ||
+      identities.some((a) => identities.some((b) => areInDifferentClusters(a, b)));
     return isSplit ? { ...view, verdict: withSplitBrain(view.verdict, identities) } : view;
   } finally {
     over.abort();
@@ -70,13 +73,13 @@ async function identify(globals: Globals, endpoint: string, signal: AbortSignal)
   const target = onlyAt(globals, endpoint);
   const withoutRecord = async (asked: Globals, isProxy: boolean) => {
     const { header } = await withClient(asked, (client) => client.txn({}, { signal }));
-    return { ...header, endpoint, member: undefined, isProxy };
+    return { ...header, endpoint, member: undefined, members: undefined, isProxy };
   };
   try {
     const listed = await withClient(target, (client) => client.memberList({ signal }));
     if (isFromProxy(listed)) return await withoutRecord(target, true);
     const member = listed.members.find(({ ID }) => ID === listed.header.memberId);
-    return { ...listed.header, endpoint, member, isProxy: false };
+    return { ...listed.header, endpoint, member, members: listed.members, isProxy: false };
   } catch (thrown) {
     if (!hasCode(thrown, 'CLIENT_REJECTED')) throw thrown;
     return withoutRecord({ ...target, auth: undefined }, false);
@@ -93,6 +96,20 @@ function areInDifferentClusters(a: Identity, b: Identity): boolean {
   if (a.clusterId !== b.clusterId) return true;
   if (a.isProxy || b.isProxy) return false;
   return a.memberId === b.memberId && !isDeepStrictEqual(a.member, b.member);
+}
+
+/**
+ * Whether the cluster at an endpoint lacks one of the members that have answered. A member that
+ * starts again on an empty disk derives the old cluster ID, but knows none of the later members.
+ */
+async function lacksMember(globals: Globals, at: Identity, all: readonly Identity[]) {
+  const isIncomplete = ({ members }: Pick<Identity, 'members'>) =>
+    members !== undefined && all.some(({ memberId }) => !members.some(({ ID }) => ID === memberId));
+  if (!isIncomplete(at)) return false;
+  // The member may merely lag behind, so only a linearizable list counts.
+  const request = { linearizable: true };
+  const listed = send(onlyAt(globals, at.endpoint), ClusterService.MemberList, request);
+  return listed.then(isIncomplete, () => false);
 }
 
 function withSplitBrain(verdict: Verdict, identities: readonly Identity[]): Verdict {

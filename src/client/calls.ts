@@ -20,8 +20,7 @@ import {
   type ChannelStream,
   MOVED,
 } from './channel.js';
-import type { ClusterIds } from './cluster-ids.js';
-import { type Endpoints, MIN_ATTEMPT_MS } from './endpoints.js';
+import { type Endpoint, type Endpoints, MIN_ATTEMPT_MS } from './endpoints.js';
 import {
   aborted,
   checkOptions,
@@ -32,6 +31,7 @@ import {
   toClientError,
   unlessLate,
 } from './errors.js';
+import { NO_HEADER } from './seen-data.js';
 import { SharedGets } from './shared-gets.js';
 import type { Answer, CallOptions, Login, Token } from './types.js';
 
@@ -73,8 +73,6 @@ export const CALL: Rules<CallOptions> = {
   onLate: is.function,
 };
 
-export const NO_HEADER: ResponseHeader = { clusterId: 0n, memberId: 0n, revision: 0, raftTerm: 0 };
-
 type Route = Pick<Method, 'path' | 'local' | 'blocking'>;
 
 /** @param fail ends the stream with an error */
@@ -102,7 +100,7 @@ interface Request<T> {
    * member.
    */
   readonly splitsTime: boolean;
-  readonly send: (channel: Channel, call: ChannelCall) => Promise<T>;
+  readonly send: (endpoint: Endpoint, call: ChannelCall) => Promise<T>;
 }
 
 /** Sends calls and opens streams. Each one goes to the endpoint that `endpoints` selects next. */
@@ -117,7 +115,6 @@ export class Calls {
     readonly endpoints: Endpoints,
     private readonly authenticator: Authenticator | undefined,
     private readonly commandTimeoutMs: () => number,
-    private readonly clusterIds: ClusterIds,
   ) {
     this.#timeouts = new Deadlines(clock);
     for (const { channel } of endpoints.all) {
@@ -160,13 +157,13 @@ export class Calls {
       weight: isLimited ? 1 + Math.floor(bytes.length / BYTES_PER_CALL) : 0,
       isMovable: isIdempotent && waitForReady,
       splitsTime: isIdempotent && canFailOver,
-      send: async (channel, call) => {
+      send: async ({ channel }, call) => {
         const shared = get && this.#sharedGets.get(channel)?.get(call, get);
-        if (shared) return this.#toAnswer((await shared) as Response, channel, call);
+        if (shared) return this.#toAnswer((await shared) as Response, call);
         const response = await (method.clientStreams
           ? sendOnStream(channel, call, bytes)
           : channel.unary(call, bytes));
-        return this.#toAnswer(method.response.decode(response), channel, call);
+        return this.#toAnswer(method.response.decode(response), call);
       },
     };
     for (let retries = 0; ; retries++) {
@@ -196,12 +193,12 @@ export class Calls {
     }
   }
 
-  /** Records the cluster ID of a response, or fills in an empty header if the server sent none. */
-  #toAnswer<Response>(response: Response, channel: Channel, call: ChannelCall): Answer<Response> {
+  /** Records the header of a response, or fills in an empty one if the server sent none. */
+  #toAnswer<Response>(response: Response, call: ChannelCall): Answer<Response> {
     const answer = response as Answer<Response> & { readonly header?: ResponseHeader };
     if (!('header' in answer)) return answer;
     if (answer.header === undefined) return { ...answer, header: NO_HEADER };
-    if (call.requireLeader) this.clusterIds.record(channel.endpoint, answer.header.clusterId);
+    if (call.requireLeader) this.endpoints.seen.record(answer.header);
     return answer;
   }
 
@@ -243,7 +240,7 @@ export class Calls {
       weight: 0,
       isMovable: options.isIdempotent === true,
       splitsTime: false,
-      send: (channel, call) => exchange(channel, call, onOpen, onMessage),
+      send: (endpoint, call) => exchange(endpoint, call, onOpen, onMessage),
     });
   }
 
@@ -276,13 +273,19 @@ export class Calls {
     const { endpoint, inFlight } = await this.endpoints.next(weight, deadline, signal);
     const sentAt = this.clock.now();
     const { channel } = endpoint;
-    const login = this.authenticator?.token(channel);
+    let login: Promise<string | undefined> | undefined;
     try {
       const timedOut = () => noAnswer(channel.endpoint);
+      const check = requireLeader && this.endpoints.seen.check(channel);
+      if (check) {
+        const checkDeadline = sentAt + this.#attemptTimeoutMs(request);
+        await unlessLate(check, signal, this.#timeouts, checkDeadline, timedOut);
+      }
+      login = this.authenticator?.token(channel);
       const token = login && (await unlessLate(login, signal, this.#timeouts, deadline, timedOut));
       const timeoutMs = this.#attemptTimeoutMs(request);
       if (timeoutMs <= 0) throw timedOut();
-      return await request.send(channel, {
+      return await request.send(endpoint, {
         path: route.path,
         timeoutMs,
         signal,
@@ -412,13 +415,14 @@ function sendOnStream(channel: Channel, call: ChannelCall, request: Uint8Array):
 const NO_RESPONSE = new ChannelError(Status.UNAVAILABLE, 'the server ended the stream');
 
 function exchange(
-  channel: Channel,
+  { channel, streams }: Endpoint,
   call: ChannelCall,
   onOpen: OnOpen,
   onMessage: (message: Buffer) => void,
 ): Promise<void> {
-  return new Promise((resolve, reject) => {
-    const fail = (error: Error): void => {
+  let fail: (error: Error) => void;
+  const ended = new Promise<void>((resolve, reject) => {
+    fail = (error) => {
       stream.cancel();
       reject(error);
     };
@@ -432,6 +436,8 @@ function exchange(
       },
       onEnd: (error) => (error === null ? resolve() : reject(error)),
     });
+    streams.add(fail);
     onOpen(stream, channel.endpoint, fail);
   });
+  return ended.finally(() => streams.delete(fail));
 }

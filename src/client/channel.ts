@@ -79,6 +79,8 @@ export interface Channel {
   readonly endpoint: string;
   /** Whether a call can be sent without connecting first. */
   readonly isConnected: boolean;
+  /** Identifies the current network connection. A channel within the process has none. */
+  readonly session?: object | undefined;
   /** True if a call costs so little that gets would be slower if they shared requests. */
   readonly hasCheapCalls?: boolean;
   /**

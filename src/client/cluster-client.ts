@@ -8,7 +8,6 @@ import type { Method } from '../rpc/service.js';
 import { Authenticator, CALL, Calls } from './calls.js';
 import type { Channel, ChannelStream } from './channel.js';
 import { Client } from './client.js';
-import { ClusterIds } from './cluster-ids.js';
 import { defaultTimeout } from './default-timeout.js';
 import { Endpoints } from './endpoints.js';
 import { aborted, checkOptions } from './errors.js';
@@ -95,14 +94,13 @@ export class ClusterClient extends Client {
       random = new SystemRandom(),
     } = options;
     const clock = withoutPauses(options.clock ?? new SystemClock());
-    const endpoints = new Endpoints(channels, clock, dialTimeoutMs);
+    const endpoints = new Endpoints(channels, clock, dialTimeoutMs, options.logger);
     this.#calls = new Calls(
       clock,
       random,
       endpoints,
       auth && new Authenticator(auth),
       defaultTimeout(commandTimeoutMs),
-      new ClusterIds(options.logger),
     );
     this.#watches = new Watches(this.#calls, this.closed);
   }

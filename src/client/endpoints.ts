@@ -1,9 +1,11 @@
 import type { Clock } from '../lib/clock.js';
 import { groupBy } from '../lib/group-by.js';
 import { Limiter } from '../lib/limiter.js';
+import type { Logger } from '../lib/logger.js';
 import { MaintenanceService } from '../rpc/generated/etcdserverpb.js';
 import { type Channel, isAnswer } from './channel.js';
 import { aborted, ClientError, notSentInTime, unreachable } from './errors.js';
+import { OUTDATED, SeenData } from './seen-data.js';
 
 /**
  * If the client has not connected to an endpoint within this time, it tries the next endpoint in
@@ -30,7 +32,7 @@ const STALL_MS = 1_000;
 const RECONNECT_INTERVAL_MS = 500;
 
 /** One address, and what the client knows about its health. */
-class Endpoint {
+export class Endpoint {
   /** The client prefers other endpoints until the clock reaches this time. */
   avoidUntil = -Infinity;
   /**
@@ -40,6 +42,8 @@ class Endpoint {
   isDown = false;
   reconnectedAt = -Infinity;
   isMonitored = false;
+  /** For each open stream, the function that ends it with an error. */
+  readonly streams = new Set<(error: Error) => void>();
 
   constructor(
     readonly channel: Channel,
@@ -50,6 +54,7 @@ class Endpoint {
 /** Selects an endpoint for each attempt, round-robin, and avoids endpoints that just failed. */
 export class Endpoints {
   readonly all: readonly Endpoint[];
+  readonly seen: SeenData;
   #turn = 0;
 
   /** @throws ClientError CLIENT_BAD_ENDPOINT */
@@ -57,6 +62,7 @@ export class Endpoints {
     channels: readonly Channel[],
     private readonly clock: Clock,
     private readonly dialTimeoutMs: number,
+    logger: Logger | undefined,
   ) {
     if (channels.length === 0) {
       throw new ClientError('CLIENT_BAD_ENDPOINT', 'no endpoint is given; pass one as host:port');
@@ -64,6 +70,9 @@ export class Endpoints {
     this.all = channels.map(
       (channel) => new Endpoint(channel, new Limiter(clock, MAX_CALLS_IN_FLIGHT)),
     );
+    const endStreams = (channel: Channel, error: Error): void =>
+      this.all[channels.indexOf(channel)]?.streams.forEach((fail) => fail(error));
+    this.seen = new SeenData(channels, endStreams, logger);
   }
 
   /**
@@ -85,7 +94,8 @@ export class Endpoints {
       }
       if (!endpoint.isMonitored) void this.#monitorQueue(endpoint);
       if (await inFlight.enter(weight, deadline, signal)) {
-        if (channel.isConnected && this.clock.now() < deadline) return { endpoint, inFlight };
+        const isUsable = channel.isConnected && !this.seen.isOutdated(channel);
+        if (isUsable && this.clock.now() < deadline) return { endpoint, inFlight };
         inFlight.leave(weight);
       }
       if (signal?.aborted) throw aborted(channel.endpoint, signal);
@@ -130,6 +140,10 @@ export class Endpoints {
     const begunAt = this.clock.now();
     const dials: Promise<Endpoint>[] = [];
     for (const endpoint of this.#inOrder(turn)) {
+      if (this.seen.isOutdated(endpoint.channel)) {
+        dials.push(Promise.reject(unreachable(endpoint.channel.endpoint, OUTDATED)));
+        continue;
+      }
       const leftMs = deadline - this.clock.now();
       const timeoutMs = Math.max(0, Math.min(this.dialTimeoutMs, leftMs));
       const maxMs = Math.min(MAX_SLOW_DIAL_MS, leftMs);
@@ -160,8 +174,8 @@ export class Endpoints {
     return this.clock.now() - since >= MIN_ATTEMPT_MS;
   }
 
-  #isHealthy({ isDown, avoidUntil }: Endpoint): boolean {
-    return !isDown && avoidUntil <= this.clock.now();
+  #isHealthy({ isDown, avoidUntil, channel }: Endpoint): boolean {
+    return !isDown && avoidUntil <= this.clock.now() && !this.seen.isOutdated(channel);
   }
 
   /**
@@ -174,6 +188,8 @@ export class Endpoints {
     const now = this.clock.now();
     if (usedAt < reconnectedAt || now < reconnectedAt + RECONNECT_INTERVAL_MS) return;
     if (this.all.some((candidate) => this.#isHealthy(candidate))) return;
+    // A new connection would discard the verdict.
+    if (this.seen.isOutdated(channel)) return;
     endpoint.reconnectedAt = now;
     channel.reconnect?.(() => {
       // The calls on the old connection may never be answered, and must not block the new one.
@@ -189,6 +205,7 @@ export class Endpoints {
 
   #avoid(endpoint: Endpoint): void {
     endpoint.avoidUntil = this.clock.now() + AVOID_MS;
+    this.seen.doubt(endpoint.channel);
   }
 
   /**

@@ -127,6 +127,10 @@ export class GrpcChannel implements Channel {
     return this.#connection.isConnected;
   }
 
+  get session(): object | undefined {
+    return sessionOf(this.#connection.channel);
+  }
+
   /**
    * Waits until the channel is connected. Rejects as soon as a connection attempt fails, or after
    * `timeoutMs`. A slow DNS lookup extends the wait up to `maxMs`.

@@ -8,9 +8,9 @@ import {
 import { Event_EventType } from '../rpc/generated/mvccpb.js';
 import type { Input } from '../rpc/message.js';
 import { EtcdError } from '../rpc/status.js';
-import { NO_HEADER } from './calls.js';
 import { aborted, ClientError } from './errors.js';
 import { keyOf } from './messages.js';
+import { NO_HEADER } from './seen-data.js';
 import type {
   Bytes,
   KeyValueEvent,

@@ -41,9 +41,11 @@ export class MemberAuth {
    * Returns the user to whom a simple token was issued, and resets the token's TTL. Returns null if
    * this member does not know the token. In that case another member may have just issued the
    * token, so the caller should try again after a linearizable read.
+   *
+   * @param ageMs the time since the login by the wall clocks, if the token tells it
    */
-  userOfToken(digest: string): string | null {
-    return this.tokens.userOf(digest);
+  userOfToken(digest: string, ageMs?: number): string | null {
+    return this.tokens.userOf(digest, ageMs);
   }
 
   /**
@@ -117,12 +119,19 @@ interface Token {
   readonly user: string;
   /** The clock reading (ms) at which the token expires. */
   readonly expiresAt: number;
+  /** The earliest clock reading (ms) at which the login can have happened. Null once it is used. */
+  readonly issuedAfter: number | null;
 }
 
 /**
  * The users' simple tokens, indexed by digest. Every member receives the digests through the log,
  * and expires the tokens by its own clock. As in etcd, the tokens are kept only in memory, so
  * clients must log in again after the member restarts.
+ *
+ * A member that was down or cut off applies logins late. So it accepts the first use of a token
+ * only if the login is younger than the TTL, either by its own clock or by the wall clocks. The own
+ * clock alone would refuse a login that is made while the member catches up. The wall clocks alone
+ * would refuse all logins if they are wrong.
  *
  * Invariant: there are at most MAX_TOKENS tokens, and the order of their last use is also the order
  * in which they expire. `#digestsByUser` lists the tokens of each user in that same order.
@@ -133,9 +142,11 @@ export class Tokens implements AuthListener {
   readonly #digestsByUser = new Map<string, Set<string>>();
   readonly #listeners = new Set<() => void>();
 
+  /** @param caughtUpAt see `ReadBarrier.caughtUpAt` */
   constructor(
     private readonly clock: Clock,
     private readonly ttlMs: number,
+    private readonly caughtUpAt: () => number,
   ) {}
 
   onToken(user: string, digest: string): void {
@@ -150,7 +161,7 @@ export class Tokens implements AuthListener {
       );
       this.#remove(oldest);
     }
-    this.#add(user, digest);
+    this.#add(user, digest, this.caughtUpAt());
   }
 
   onTokensRevoked(user: string | null): void {
@@ -164,10 +175,13 @@ export class Tokens implements AuthListener {
     for (const listener of this.#listeners) listener();
   }
 
-  userOf(digest: string): string | null {
+  userOf(digest: string, ageMs = 0): string | null {
     const token = this.#remove(digest);
-    if (token === undefined || token.expiresAt <= this.clock.now()) return null;
-    this.#add(token.user, digest);
+    const now = this.clock.now();
+    if (token === undefined || token.expiresAt <= now) return null;
+    const { issuedAfter } = token;
+    if (issuedAfter !== null && Math.min(now - issuedAfter, ageMs) >= this.ttlMs) return null;
+    this.#add(token.user, digest, null);
     return token.user;
   }
 
@@ -176,8 +190,8 @@ export class Tokens implements AuthListener {
     return () => this.#listeners.delete(listener);
   }
 
-  #add(user: string, digest: string): void {
-    this.#tokens.set(digest, { user, expiresAt: this.clock.now() + this.ttlMs });
+  #add(user: string, digest: string, issuedAfter: number | null): void {
+    this.#tokens.set(digest, { user, expiresAt: this.clock.now() + this.ttlMs, issuedAfter });
     this.#digestsByUser.set(user, (this.#digestsByUser.get(user) ?? new Set<string>()).add(digest));
   }
 

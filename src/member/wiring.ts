@@ -79,7 +79,7 @@ export function wire(
     slice: scheduler,
     turnChanges: tuning.watchTurnChanges,
   });
-  const tokens = new Tokens(clock, local.tokenTtlMs);
+  const tokens = new Tokens(clock, local.tokenTtlMs, (): number => barrier.caughtUpAt);
   kv().auth.listener = tokens;
   const applier = new Applier(local, keySpace, pending, watches, { onMembers, onCommandVersion });
   const node: RaftNode = new RaftNode(memberId, loaded, local.raft, {

@@ -40,7 +40,8 @@ export interface TokenScheme {
 
 /**
  * Implements etcd's simple tokens, which are random strings. The digest of each token is replicated
- * to every member through the log. The token itself is never written to the log.
+ * to every member through the log. The token itself is never written to the log. It ends with the
+ * time of the login, which a client cannot change without changing the digest.
  */
 export class SimpleTokens implements TokenScheme {
   readonly #unknown = new LoginQueue();
@@ -54,7 +55,7 @@ export class SimpleTokens implements TokenScheme {
     { user, revision }: Authenticated,
     { remainingMs }: Pick<CallContext, 'remainingMs'>,
   ): Promise<IssuedToken> {
-    const token = randomBytes(18).toString('base64url');
+    const token = `${randomBytes(18).toString('base64url')}.${Date.now()}`;
     const entry = Authenticate.encode({ name: user, digest: hashToken(token), revision });
     const command = encodeAuthCommand(AuthOperation.authenticate, entry);
     const result = await promised<KvResult>((done) =>
@@ -67,7 +68,7 @@ export class SimpleTokens implements TokenScheme {
     const digest = hashToken(token);
     const isRevoked = (): boolean => this.member.auth.userOfToken(digest) === null;
     const find = (): Credentials | null => {
-      const user = this.member.auth.userOfToken(digest);
+      const user = this.member.auth.userOfToken(digest, ageMs(token));
       return user === null ? null : { user, revision: null, isRevoked };
     };
     const found = find();
@@ -82,6 +83,12 @@ export class SimpleTokens implements TokenScheme {
       return caller;
     });
   }
+}
+
+/** The time since the login, or undefined if the token does not tell it. */
+function ageMs(token: string): number | undefined {
+  const dot = token.indexOf('.');
+  return dot < 0 ? undefined : Date.now() - Number(token.slice(dot + 1));
 }
 
 function hashToken(token: string): string {

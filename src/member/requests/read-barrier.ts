@@ -22,6 +22,8 @@ const SLOW_READ_INDEX_MS = 500;
 export class ReadBarrier {
   /** Counters for the metrics. */
   readonly counts = { slow: 0, failed: 0 };
+  /** A clock reading (ms). This member has applied every entry that was committed before it. */
+  caughtUpAt = -Infinity;
 
   constructor(
     private readonly context: MemberContext,
@@ -95,6 +97,7 @@ export class ReadBarrier {
         ticket.leave(false);
         done(readError(consensus.isStopped ? 'stopped' : 'late'));
       } else if (lastApplied() >= readIndex || canSkipApply?.(readIndex) === true) {
+        if (lastApplied() >= readIndex) this.caughtUpAt = begunAt;
         ticket.leave(true);
         done(null);
       } else {
@@ -105,6 +108,7 @@ export class ReadBarrier {
           deadline,
           resume: (end) => {
             call.appliedAt = clock.now();
+            if (end === 'applied') this.caughtUpAt = begunAt;
             ticket.leave(end === 'applied');
             done(end === 'applied' ? null : readError(end));
           },

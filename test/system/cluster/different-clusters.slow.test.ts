@@ -91,7 +91,7 @@ test('status tells apart clusters that have the same ID', options, async (t) => 
   assert.equal(twice.code, 0, 'one member may have several addresses');
 });
 
-test('the library warns, and refuses no call', options, async (t) => {
+test('the library warns, and keeps to one cluster', options, async (t) => {
   const lines: LogLine[] = [];
   const app = await connect({ endpoints: cluster.endpoints, logger: recordingLogger(lines) });
   t.after(() => app.close());
@@ -100,6 +100,10 @@ test('the library warns, and refuses no call', options, async (t) => {
     return lines.length > 0;
   });
   assert.match(lines[0]?.message ?? '', /the endpoints belong to different clusters/);
+  for (let count = 0; count < 6; count++) {
+    await app.put('key', `${count}`);
+    assert.equal((await app.get('key'))?.value, `${count}`);
+  }
 });
 
 test('status passes over endpoints that are down or hang', options, async (t) => {

@@ -5,9 +5,9 @@ import { ManualClock } from '../../support/manual-clock.js';
 
 const TTL_MS = 300_000;
 
-function someTokens() {
+function someTokens(behindMs = 0) {
   const clock = new ManualClock();
-  const tokens = new Tokens(clock, TTL_MS);
+  const tokens = new Tokens(clock, TTL_MS, () => clock.now() - behindMs);
   for (const [user, digest] of ['alice a', 'alice b', 'bob c'].map((line) => line.split(' '))) {
     tokens.onToken(user ?? '', digest ?? '');
   }
@@ -26,6 +26,17 @@ test('each use of a token renews its TTL, and an unused token expires', () => {
   assert.deepEqual(users('a', 'c'), ['alice', null]);
   clock.jump(TTL_MS);
   assert.deepEqual(users('a'), [null]);
+});
+
+test('a login that is applied late counts only if its token is younger than the TTL', () => {
+  const { tokens } = someTokens(TTL_MS);
+  assert.equal(tokens.userOf('a', TTL_MS), null);
+  assert.equal(tokens.userOf('b', TTL_MS - 1), 'alice');
+  assert.equal(tokens.userOf('b', 9 * TTL_MS), 'alice', 'a token in use has no maximum age');
+});
+
+test('a member that is up to date accepts a login whatever the wall clocks say', () => {
+  assert.equal(someTokens().tokens.userOf('a', 9 * TTL_MS), 'alice');
 });
 
 test('revokes the tokens of one user, or all', () => {
