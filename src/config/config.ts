@@ -20,6 +20,7 @@ import {
 } from './options.js';
 import { checkPath } from './paths.js';
 import {
+  bootstrapRefusal,
   type ReplicaOptions,
   selfManagementWarnings,
   withReplicaDefaults,
@@ -56,6 +57,10 @@ export async function gatherOptions(
   const file = path === undefined ? null : (await import('./file.js')).readConfigFile(path);
   const given = new Map([...(file?.given ?? []), ...environment.given, ...flags]);
   given.delete('config-file');
+  // Other empty variables count as not set. This one must not, or the member would start alone.
+  if (variables['RAFTKV_JOIN'] === '' && !given.has('join')) {
+    given.set('join', { place: 'RAFTKV_JOIN', text: '' });
+  }
   const warnings = [...(file?.warnings ?? []), ...environment.warnings, ...readFeatureGates(given)];
   checkDiscoveryFlags(given);
   warnings.push(...removeUnsupported(given));
@@ -122,7 +127,9 @@ function resolve(
   const isReplica = isSelfManaged(values);
   const secured = withTlsDefaults(values, isGiven);
   const completed = isReplica ? withReplicaDefaults(secured, isGiven, names) : secured;
-  const config = resolveConfig(completed, names, stderrIsTerminal);
+  const resolved = resolveConfig(completed, names, stderrIsTerminal);
+  const refusal = isReplica ? null : bootstrapRefusal(values, find('join')?.place, names);
+  const config = refusal ? { ...resolved, bootstrap: refusal } : resolved;
   const ignored = selfManagementWarnings(isReplica, values, names);
   return { config, warnings: [...configWarnings(config, names), ...ignored] };
 }

@@ -1,8 +1,9 @@
 /* The defaults of the container image. They rank below everything that the user gives. */
+import { isLoopback } from '../lib/names.js';
 import { ConfigError } from './errors.js';
 import type { Given } from './option.js';
 import { type OptionKey, options } from './options.js';
-import { type HostPort, isLoopback, parseUrl, tcpUrl } from './urls.js';
+import { type HostPort, parseUrl, tcpUrl } from './urls.js';
 
 /** The Dockerfile sets this variable to the path of the image's volume. */
 export const VOLUME_VARIABLE = 'RAFTKV_IMAGE_VOLUME';

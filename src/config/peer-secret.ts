@@ -4,6 +4,7 @@ import { readFile, stat } from 'node:fs/promises';
 import { decodeText } from '../lib/decode-text.js';
 import { modeOfOthers } from '../lib/files.js';
 import type { Logger } from '../lib/logger.js';
+import { isLoopback } from '../lib/names.js';
 import { shellWord } from '../lib/shell.js';
 import { PeerSecret, type Secrets } from '../tls/peer-secret.js';
 import type { TlsPlan } from '../tls/port-tls.js';
@@ -11,7 +12,7 @@ import { readablePath, unreadable } from './credentials.js';
 import { ConfigError } from './errors.js';
 import { nonEmptyParts } from './go-flags.js';
 import type { OptionNames, OptionValues } from './options.js';
-import { type HostPort, isLoopback } from './urls.js';
+import { type HostPort } from './urls.js';
 
 const MIN_CHARACTERS = 32;
 /** A secret in Base64 can begin with `//` or `--`, but has no space. */

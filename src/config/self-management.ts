@@ -1,9 +1,10 @@
 import { hostname } from 'node:os';
 import { isDeepStrictEqual } from 'node:util';
+import { isLoopback } from '../lib/names.js';
 import { ConfigError } from './errors.js';
 import { type OptionKey, type OptionNames, options, type OptionValues } from './options.js';
 import { type PeerPort, unprotectedPeerUrl } from './peer-secret.js';
-import { type HostPort, isLoopback, parseUrl, tcpUrl } from './urls.js';
+import { type HostPort, parseUrl, tcpUrl } from './urls.js';
 
 const PEER_PORT = 2380;
 
@@ -94,6 +95,29 @@ export function resolveSelfManagement(
 }
 
 /**
+ * Returns why a member without data and without addresses to join must not start, or null.
+ *
+ * @param emptyJoin where an empty list of addresses was given, if anywhere
+ */
+export function bootstrapRefusal(
+  { allowBootstrap, initialCluster, initialClusterState }: OptionValues,
+  emptyJoin: string | undefined,
+  names: OptionNames,
+): ConfigError | null {
+  if (emptyJoin !== undefined && initialCluster === null) {
+    return new ConfigError(
+      `${emptyJoin} is empty, so this member would start a cluster of its own; ` +
+        'set it to the addresses of the replicas, or remove it',
+    );
+  }
+  if (allowBootstrap || initialClusterState === 'existing') return null;
+  return new ConfigError(
+    `${names.allowBootstrap} is false, but this member has no data and no cluster to join; ` +
+      `set ${names.join} or ${names.initialClusterState} existing, or allow the bootstrap`,
+  );
+}
+
+/**
  * Warns about options that have no effect. Some options apply only to self-managed clusters, and
  * some apply only to clusters that are not self-managed.
  */
@@ -104,7 +128,7 @@ export function selfManagementWarnings(
 ): string[] {
   const ignored: readonly OptionKey[] = isSelfManaged
     ? ['initialCluster', 'initialClusterState', 'initialClusterToken', 'maxLearners']
-    : ['voters', 'allowBootstrap', 'lostCluster', 'leaveOnStop'];
+    : ['voters', 'lostCluster', 'leaveOnStop'];
   const condition = `${isSelfManaged ? 'with' : 'without'} ${names.join}`;
   const isChanged = (key: OptionKey) =>
     !isDeepStrictEqual(values[key], options[key].read(undefined, ''));

@@ -1,5 +1,6 @@
 import { relative } from 'node:path';
 import { MOST_REQUEST_BYTES } from '../lib/limits.js';
+import { isLoopback } from '../lib/names.js';
 import type { TlsPlan } from '../tls/port-tls.js';
 import { type BackupPlan, resolveBackups, type ScheduleKey } from './backups.js';
 import { ConfigError, valueOrConfigError } from './errors.js';
@@ -11,15 +12,7 @@ import { FLAG_NAMES, type OptionNames, options, type OptionValues } from './opti
 import { peerSecretWarnings } from './peer-secret.js';
 import { resolveSelfManagement, type SelfManagementConfig } from './self-management.js';
 import { tlsPlans, tlsWarnings } from './tls.js';
-import {
-  advertised,
-  hasSameUrls,
-  type HostPort,
-  isLoopback,
-  isWildcard,
-  parseUrl,
-  toUrls,
-} from './urls.js';
+import { advertised, hasSameUrls, type HostPort, isWildcard, parseUrl, toUrls } from './urls.js';
 
 /**
  * The validated configuration of a server. Most fields are inherited unchanged from `OptionValues`.

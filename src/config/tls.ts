@@ -1,4 +1,5 @@
 import { readFileSync } from 'node:fs';
+import { isLoopback } from '../lib/names.js';
 import { type NamedFile, parseCertificates, type TlsRules } from '../tls/certificate-files.js';
 import { filesIn } from '../tls/certificate-folder.js';
 import { toOpenSslCiphers } from '../tls/cipher-suites.js';
@@ -8,7 +9,7 @@ import { isCredential, readablePath } from './credentials.js';
 import { ConfigError } from './errors.js';
 import type { OptionKey, OptionNames, OptionValues } from './options.js';
 import type { PeerPort } from './peer-secret.js';
-import { type HostPort, isLoopback, isWildcard, tcpUrl } from './urls.js';
+import { type HostPort, isWildcard, tcpUrl } from './urls.js';
 
 /** The names of the TLS options for client traffic. `PEER` has their counterparts for peers. */
 const CLIENT = {

@@ -52,11 +52,6 @@ export function isWildcard(host: string): boolean {
   return host === '0.0.0.0' || host === '::';
 }
 
-/** Whether the host is a loopback address, which only this machine can connect to. */
-export function isLoopback(host: string): boolean {
-  return host === 'localhost' || host === '::1' || /^127\.[\d.]+$/.test(host);
-}
-
 /** Derives the URL to advertise from a listen URL. A wildcard host becomes localhost. */
 export function advertised(listen: HostPort): HostPort {
   return isWildcard(listen.host) ? withHost(listen, 'localhost') : listen;

@@ -359,3 +359,8 @@ function hasOtherSources(): boolean {
   const [, ...sources] = readLines('/etc/nsswitch.conf')?.find(([key]) => key === 'hosts:') ?? [];
   return sources.some((source) => !/^(files|dns|.*[[=\]].*)$/.test(source));
 }
+
+/** Whether the host is a loopback address, which only this machine can connect to. */
+export function isLoopback(host: string): boolean {
+  return host === 'localhost' || host === '::1' || /^127\.[\d.]+$/.test(host);
+}

@@ -8,6 +8,7 @@ import { MemberError } from '../member/errors.js';
 import type { MemberOptions } from '../member/options.js';
 import type { PeerAddress } from '../raft/ports.js';
 import type { Replica } from '../rpc/generated/raftkv.join.js';
+import type { Introduction } from '../rpc/generated/raftkv.raft.js';
 import type { MemberMarker } from '../storage/member-store.js';
 import type { MemberAnswer, SurveyAnswer } from './survey.js';
 
@@ -62,6 +63,11 @@ export interface JoiningState {
   readonly hasSeenOffer: boolean;
   /** The id of a cluster that this replica has seen, in hexadecimal. */
   readonly seenCluster: string | null;
+  /**
+   * The members that have called this address, and expected a member here that has run before.
+   * They prove that a cluster exists, even if no option of this process names them.
+   */
+  readonly callers: readonly Introduction[];
 }
 
 export interface Wait {

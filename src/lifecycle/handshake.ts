@@ -21,6 +21,7 @@ const OTHER_TIMELINE =
 
 export interface HandshakeParts {
   readonly memberId: bigint;
+  readonly peerURLs: readonly string[];
   readonly identity: Pick<
     MemberIdentity,
     | 'clusterId'
@@ -30,6 +31,7 @@ export interface HandshakeParts {
     | 'latestIncarnation'
     | 'reportIfForgotten'
     | 'onForgottenBy'
+    | 'stopIfSecondCluster'
   >;
   readonly clock: Clock;
   readonly isStopped: () => boolean;
@@ -55,16 +57,17 @@ export class MemberHandshake implements Handshake {
   constructor(private readonly parts: HandshakeParts) {}
 
   introduce(toId: bigint, isForEntries: boolean): Introduction {
-    const credentials = this.parts.identity.credentialsFor(toId);
-    return { ...credentials, toId, version: VERSION, isForEntries };
+    const { identity, peerURLs } = this.parts;
+    return { ...identity.credentialsFor(toId), toId, peerURLs, version: VERSION, isForEntries };
   }
 
   async answer(theirs: Introduction, caller: Caller): Promise<HandshakeAnswer> {
     const { identity } = this.parts;
     const { fromId, isForEntries, incarnation } = theirs;
+    const mayBeMember = caller.checkCertificate(null) === null;
+    if (mayBeMember) identity.stopIfSecondCluster(theirs);
     const mismatch = this.#findMismatch(theirs);
     if (mismatch) return { refusal: mismatch };
-    const mayBeMember = caller.checkCertificate(null) === null;
     if (mayBeMember && identity.reportIfForgotten(theirs)) {
       return { refusal: denied(ProtocolText.forgotten) };
     }

@@ -5,6 +5,7 @@ import { formatId } from '../lib/ids.js';
 import type { Random } from '../lib/random.js';
 import { MemberError } from '../member/errors.js';
 import type { Replica } from '../rpc/generated/raftkv.join.js';
+import type { Introduction } from '../rpc/generated/raftkv.raft.js';
 import type { Disk } from '../storage/disk.js';
 import {
   AddressChangedError,
@@ -14,11 +15,14 @@ import {
   wait,
 } from './decision.js';
 import { decideSelfManaged } from './joining-rules.js';
-import type { Environment } from './ports.js';
+import type { Environment, WaitingPeer } from './ports.js';
 import { recordSeenCluster, SEEN_CLUSTER_FILE } from './set-aside.js';
-import { decideStatic } from './static-rules.js';
+import { decideStatic, isRunning } from './static-rules.js';
 import {
+  allUrls,
+  hasCluster,
   isEstablished,
+  isRestored,
   type MemberAnswer,
   NO_ANSWER,
   primaryUrl,
@@ -63,7 +67,7 @@ interface JoiningMemberParts extends Environment {
  * old id and cannot count the replica as a member. Once all the other replicas have new ids, the
  * former bootstrapper cannot reach a majority, unless it is configured to be the only voter.
  */
-export class JoiningMember {
+export class JoiningMember implements WaitingPeer {
   #id: bigint;
   /** The proposal and the bootstrapper that this replica has agreed to under its current id. */
   #promised: readonly string[] = [];
@@ -73,6 +77,9 @@ export class JoiningMember {
   #recent: readonly SurveyAnswer[] = [];
   #hasSeenOffer = false;
   #seenCluster: string | null = null;
+  #callers: readonly Introduction[] = [];
+  /** The clock reading (ms) until which this process listens for callers. Null afterwards. */
+  #listensUntil: number | null = null;
 
   constructor(private readonly parts: JoiningMemberParts) {
     const policy = parts.policy();
@@ -84,7 +91,7 @@ export class JoiningMember {
    * Returns this process's answer to the surveys of other processes. Must not be used after `run`
    * has resolved.
    */
-  describe(): Replica {
+  readonly describe = (): Replica => {
     const { peerURLs, restorer, settings } = this.parts;
     const policy = this.parts.policy();
     return {
@@ -99,14 +106,21 @@ export class JoiningMember {
       lostClusters: settings.lostCluster,
       voters: policy.kind === 'static' ? 0 : policy.voters,
     };
-  }
+  };
+
+  readonly onCalled = (caller: Introduction): void => {
+    if (caller.knownIncarnation === undefined) return;
+    const others = this.#callers.filter(({ fromId }) => fromId !== caller.fromId);
+    this.#callers = [...others, caller].slice(-MAX_RECENT_ANSWERS);
+  };
 
   /**
    * @throws MemberError or ConfigError if the process can never start, or the signal's reason if
    *   the start is cancelled
    */
   async run(): Promise<NewIdentity> {
-    const { clock, network, onWait, formerPeerUrls, signal } = this.parts;
+    const { clock, network, onWait, formerPeerUrls, settings, signal } = this.parts;
+    if (settings.listenMs > 0) this.#listensUntil = clock.now() + settings.listenMs;
     const discovery = network.discovery(signal);
     let known: readonly string[] = [];
     let deadline = Infinity;
@@ -118,10 +132,11 @@ export class JoiningMember {
       signal.throwIfAborted();
       if (await network.hasNewAddress(found)) throw new AddressChangedError();
       // Keep asking each replica for as long as it answers, even if discovery no longer shows it.
-      known = found.answers.map(({ url }) => url);
+      known = [...found.answers.map(({ url }) => url), ...this.#callersToJoin(found)];
       pacing.onSurvey(found, clock.now() - askedAt);
       await this.#learn(found);
       const outcome = await this.#act(found);
+      if (outcome === null) continue;
       if (!('reason' in outcome)) return outcome;
       const { reason, isProposing = false, isRestoring = false, isLimited } = outcome;
       this.#isRestoring = isRestoring;
@@ -136,6 +151,15 @@ export class JoiningMember {
     }
   }
 
+  /**
+   * Returns the URLs of the callers if discovery shows only this replica. Any other replica joins
+   * only what it discovers, because its address may have belonged to another cluster before.
+   */
+  #callersToJoin({ discovered, gaps }: Survey): string[] {
+    const isAlone = discovered.length === 0 && gaps.length === 0;
+    return isAlone && this.parts.policy().kind === 'selfManaged' ? allUrls(this.#callers) : [];
+  }
+
   async #learn(found: Survey): Promise<void> {
     const { policy, disk, restorer } = this.parts;
     const { answers, withOwnId } = found;
@@ -146,30 +170,43 @@ export class JoiningMember {
     if (clusters.length > 0) this.#isProposing = false;
     const established = clusters.filter(isEstablished);
     const [seen] = established;
-    if (seen === undefined) {
+    if (seen === undefined || (restorer?.offer.isChosen && !isRestored(seen))) {
       await restorer?.refresh();
-    } else if (policy().kind === 'selfManaged') {
+    }
+    if (policy().kind === 'static') return;
+    const [caller] = this.#callers;
+    if (seen !== undefined) {
       const isListed = established.some(({ members }) => members.some(({ id }) => id === this.#id));
       // A cluster already exists without this replica. If this replica has agreed to a bootstrap,
       // withdraw the agreement by choosing a new id.
       if (!isListed && this.#promised.length > 0) this.#promise([], undefined);
       if (id !== formatId(seen.clusterId)) await recordSeenCluster(disk, seen.clusterId);
+    } else if (caller && id === undefined) {
+      await recordSeenCluster(disk, caller.clusterId);
     }
     this.#seenCluster = id ?? null;
   }
 
-  async #act(found: Survey): Promise<NewIdentity | Wait> {
+  /** Resolves to null if the process must survey again at once. */
+  async #act(found: Survey): Promise<NewIdentity | Wait | null> {
+    const { clock, signal } = this.parts;
     const state = {
       own: this.describe(),
       recent: this.#recent,
       hasSeenOffer: this.#hasSeenOffer,
       seenCluster: this.#seenCluster,
+      callers: this.#callers,
     };
     const policy = this.parts.policy();
     const decision =
       policy.kind === 'static'
         ? decideStatic(state, found, policy)
         : decideSelfManaged(state, found, policy);
+    if (this.#listensUntil !== null && createsCluster(decision, found)) {
+      await clock.sleep(Math.max(0, this.#listensUntil - clock.now()), signal);
+      this.#listensUntil = null;
+      return null;
+    }
     switch (decision.kind) {
       case 'wait':
         return decision;
@@ -235,10 +272,16 @@ export class JoiningMember {
     const { random, restorer, onWait } = this.parts;
     await onWait(`this member is restoring ${location}`);
     const ids = { memberId: this.#id, clusterId: randomId(random) };
-    const isRestored = await restorer?.restore({ ...ids, members }, choice);
-    if (!isRestored) return wait(`failed to restore ${location}`);
+    const isDone = await restorer?.restore({ ...ids, members }, choice);
+    if (!isDone) return wait(`failed to restore ${location}`);
     return { ...ids, initialMembers: [], joinedMembers: [] };
   }
+}
+
+/** An initial member that starts late also bootstraps, but its cluster exists already. */
+function createsCluster(decision: JoiningDecision, { answers }: Survey): boolean {
+  if (decision.kind !== 'bootstrap') return ['propose', 'restore'].includes(decision.kind);
+  return !isRunning(answers.filter(hasCluster), decision.clusterId ?? 0n);
 }
 
 /** Returns a random 64-bit id that is never 0. */

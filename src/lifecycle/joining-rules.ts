@@ -16,6 +16,7 @@ import {
   type SelfManagedPolicy,
   wait,
 } from './decision.js';
+import { requireNoIgnoredBackup } from './static-rules.js';
 import {
   hasCluster,
   hasLeader,
@@ -45,7 +46,7 @@ export function decideSelfManaged(
   const { own } = state;
   const { answers } = found;
   const members = answers.filter(hasCluster);
-  if (members.length > 0) return join(own.id, members);
+  if (members.length > 0) return join(own, members);
   // Use the median of all `--voters` values, because a single replica with a different value must
   // not decide for the cluster, even if that replica is the bootstrapper.
   const options = [policy.voters, ...answers.flatMap(({ voters }) => voters || [])];
@@ -54,7 +55,8 @@ export function decideSelfManaged(
   return obstacle === null ? bootstrap(own, answers, voters) : wait(obstacle);
 }
 
-function join(memberId: bigint, members: readonly MemberAnswer[]): JoiningDecision {
+function join(own: Replica, members: readonly MemberAnswer[]): JoiningDecision {
+  const memberId = own.id;
   const listing = members.find(({ cluster }) => cluster.members.some(({ id }) => id === memberId));
   if (listing) {
     const { firstRevision } = listing;
@@ -81,6 +83,8 @@ function join(memberId: bigint, members: readonly MemberAnswer[]): JoiningDecisi
     );
   }
   for (const { cluster } of led) requireUpToDate(cluster.commandVersion);
+  // A replica that joins a cluster with data may be a replacement that still has the option.
+  if (led.every(({ revision }) => revision <= 1)) requireNoIgnoredBackup(own, first);
   return { kind: 'request', members: led };
 }
 
@@ -119,17 +123,19 @@ function whyLeaderless(first: MemberAnswer, members: readonly MemberAnswer[]): s
  * a cluster yet, or null if they may create one.
  */
 function obstacleToBootstrap(
-  { own, recent, seenCluster }: JoiningState,
+  { own, recent, seenCluster, callers }: JoiningState,
   { answers, withOwnId, gaps }: Survey,
   policy: SelfManagedPolicy,
 ): string | null {
   const lost = [own, ...answers].flatMap(({ lostClusters }) => lostClusters);
-  if (seenCluster !== null && !lost.includes(seenCluster)) {
+  const calling = callers.map(({ clusterId }) => formatId(clusterId));
+  const seen = [seenCluster, ...calling].find((id) => id !== null && !lost.includes(id));
+  if (typeof seen === 'string') {
     return (
-      `this replica has seen cluster ${seenCluster}, and none of its members answers now; ` +
-      'start them. If that cluster is permanently lost, restart one replica with ' +
-      `--lost-cluster ${seenCluster} ` +
-      `(in startNode, server: { 'lost-cluster': '${seenCluster}' }) ` +
+      `this replica has seen cluster ${seen}, and none of its members answers now; ` +
+      'start them, or add their addresses to --join. ' +
+      `If that cluster is permanently lost, restart one replica with --lost-cluster ${seen} ` +
+      `(in startNode, server: { 'lost-cluster': '${seen}' }) ` +
       'to allow a new cluster. The new cluster has no keys or users unless it restores a backup'
     );
   }

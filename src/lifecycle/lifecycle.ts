@@ -225,25 +225,17 @@ export class Lifecycle<Served> {
 
   async #join(site: Site<Served>, signal: AbortSignal): Promise<State<Served>> {
     signal.throwIfAborted();
-    const { waiting, policy } = this.ports;
-    const restorer = site.restorer();
-    const openPeerPort = () => waiting.openPeerPort(() => joining.describe());
+    const { waiting } = this.ports;
     const joining = new JoiningMember({
       ...this.ports,
       ...site,
-      restorer,
+      restorer: site.restorer(),
       signal,
       formerPeerUrls: this.#formerPeerUrls,
-      onWait: async (reason) => {
-        await openPeerPort();
-        await waiting.report(reason);
-      },
+      onWait: (reason) => waiting.report(reason),
     });
     try {
-      // Do not open the peer port yet if the member is static and has no backup location to restore
-      // from. Such a member usually starts at once, and if the port were opened early, a client
-      // could connect to the port before the member serves gRPC.
-      if (policy().kind === 'selfManaged' || restorer) await openPeerPort();
+      await waiting.openPeerPort(joining);
       return { name: 'starting', site, identity: await joining.run(), hasData: false };
     } finally {
       await waiting.closePeerPort();

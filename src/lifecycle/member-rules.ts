@@ -321,7 +321,8 @@ export function decideForUnusableData(
   // this replica answers no surveys while its data are unusable.
   const isAlone = answers.length === 0 && gaps.length <= 1;
   const wantsOneVoter = policy.kind === 'selfManaged' && policy.voters === 1;
-  if (isDamaged && isAlone && wantsOneVoter) return { kind: 'fail' };
+  const isCopy = error instanceof MemberError && error.code === 'MEMBER_DATA_COPIED';
+  if (!isCopy && isAlone && wantsOneVoter) return { kind: 'fail' };
   const problem = isDamaged ? 'are damaged' : 'are superseded';
   const kept = 'the data are kept until the replicas in --join have a leader';
   return {

@@ -48,6 +48,7 @@ export class MemberMonitor {
     member.reporter.askUndiscovered = () => this.surveys.askUndiscovered();
     this.handshake = new MemberHandshake({
       memberId,
+      peerURLs,
       identity,
       clock,
       isStopped: () => member.isStopped,

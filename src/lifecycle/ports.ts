@@ -11,7 +11,7 @@ import type { Member, MemberPorts } from '../member/member.js';
 import type { MemberOptions } from '../member/options.js';
 import type { PeerAddress } from '../raft/ports.js';
 import type { AdmitArgs, Replica } from '../rpc/generated/raftkv.join.js';
-import type { ClusterDescription } from '../rpc/generated/raftkv.raft.js';
+import type { ClusterDescription, Introduction } from '../rpc/generated/raftkv.raft.js';
 import type { Disk } from '../storage/disk.js';
 import type { Handshake } from '../transport/handshake.js';
 import type { JoinHandler } from '../transport/join.js';
@@ -29,6 +29,8 @@ export interface Environment {
     readonly forceNewCluster: boolean;
     readonly initialCorruptCheck: boolean;
     readonly hasWalDir: boolean;
+    /** How long a process listens for the calls of an existing cluster before it creates one. */
+    readonly listenMs: number;
   };
   /** Returns the current policy, which can change while the process runs. */
   readonly policy: () => Policy;
@@ -94,9 +96,16 @@ export interface WaitingPorts {
    * Opens the peer port and answers surveys on it until `closePeerPort` is called. May be called
    * more than once.
    */
-  openPeerPort(describe: () => Replica): Promise<void>;
+  openPeerPort(peer: WaitingPeer): Promise<void>;
   closePeerPort(): Promise<void>;
   closeProbes(): Promise<void>;
+}
+
+/** What a process without data does with the calls to its peer port. */
+export interface WaitingPeer {
+  readonly describe: () => Replica;
+  /** Receives the introduction of an authenticated member. The connection is then refused. */
+  readonly onCalled: (caller: Introduction) => void;
 }
 
 /** An open data directory, together with the peer URLs at which this process can be reached. */

@@ -9,8 +9,9 @@ import { formatId, formatPaddedId, hasStarted, shownName } from '../lib/ids.js';
 import { majoritySize } from '../lib/voters.js';
 import { requireUpToDate } from '../member/command-version.js';
 import { MemberError } from '../member/errors.js';
+import { describeCaller } from '../member/identity/member-identity.js';
 import type { Replica } from '../rpc/generated/raftkv.join.js';
-import type { ClusterDescription } from '../rpc/generated/raftkv.raft.js';
+import type { ClusterDescription, Introduction } from '../rpc/generated/raftkv.raft.js';
 import { OtherMemberError } from '../storage/errors.js';
 import {
   type JoiningDecision,
@@ -23,6 +24,7 @@ import {
   hasCluster,
   isDirect,
   isEstablished,
+  isRestored,
   type MemberAnswer,
   primaryUrl,
   type Survey,
@@ -44,7 +46,7 @@ const HOW_TO_JOIN =
  * members, except to restore a backup.
  */
 export function decideStatic(
-  { own, hasSeenOffer }: JoiningState,
+  { own, hasSeenOffer, callers }: JoiningState,
   found: Survey,
   policy: StaticPolicy,
 ): JoiningDecision {
@@ -61,10 +63,43 @@ export function decideStatic(
     ({ cluster }) => cluster.clusterId === clusterId && !isEstablished(cluster),
   );
   const restoring = mayRestore && isNew ? restore(own, found, initial) : null;
-  if (restoring) return restoring;
+  if (restoring) {
+    requireUnexpected(callers, memberId);
+    return restoring;
+  }
   if (policy.state === 'existing') return joinExisting(found, initial);
   requireNewCluster(members, initial);
+  const running = members.find((answer) => isRunning([answer], clusterId));
+  if (running) requireNoIgnoredBackup(own, running);
+  else requireUnexpected(callers, memberId);
   return { kind: 'bootstrap', clusterId, members: initialMemberRecords(initial.members) };
+}
+
+/**
+ * Throws if a cluster still expects one of its members at this address. A caller without a leader
+ * counts only if it expects this member's ID, so a new cluster token overrides a stale machine.
+ */
+function requireUnexpected(callers: readonly Introduction[], memberId: bigint): void {
+  const caller = callers.find(({ toId, hasLeader }) => hasLeader || toId === memberId);
+  if (caller === undefined) return;
+  throw new MemberError(
+    'MEMBER_DATA_LOST',
+    `the data directory is empty, but ${describeCaller(caller)}. ` +
+      'Restore the data directory, or remove the member and add a new one. ' +
+      'If that cluster is obsolete, stop its members',
+  );
+}
+
+/** Throws if this member would join a new, empty cluster although it should restore a backup. */
+export function requireNoIgnoredBackup({ restore }: Replica, { url, cluster }: MemberAnswer): void {
+  if (!restore?.isChosen || isRestored(cluster)) return;
+  throw new MemberError(
+    'MEMBER_CANNOT_JOIN',
+    `this member has --restore-from, but cluster ${formatId(cluster.clusterId)} at ${url} has ` +
+      'already started without a backup. To restore, stop all members, move their data ' +
+      'directories away, and give all of them --restore-from. ' +
+      'To join that cluster instead, remove the option',
+  );
 }
 
 /** Looks for signs that a member runs with the data directory or the options of another cluster. */
@@ -198,7 +233,7 @@ function findRestored(answers: readonly MemberAnswer[], { memberId, clusterId }:
   return clusters.find(
     (cluster) =>
       cluster.clusterId !== clusterId &&
-      (cluster.timeline?.origin ?? 0n) !== 0n &&
+      isRestored(cluster) &&
       clusters.every((other) => other.clusterId !== cluster.clusterId || isAwaitedBy(other)),
   );
 }

@@ -142,6 +142,11 @@ export function isEstablished({ members, timeline }: ClusterDescription): boolea
   return members.some(hasStarted) || (timeline?.id ?? 0n) !== 0n;
 }
 
+/** Whether the cluster began with the data of a backup. */
+export function isRestored({ timeline }: ClusterDescription): boolean {
+  return (timeline?.origin ?? 0n) !== 0n;
+}
+
 /** The URL that identifies a process in messages, and that is used to sort processes. */
 export function primaryUrl({ peerURLs }: Pick<Replica, 'peerURLs'>): string {
   return peerURLs.toSorted()[0] ?? '';

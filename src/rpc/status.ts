@@ -92,6 +92,8 @@ export const ProtocolText = {
   waiting: 'waiting to join a cluster: ',
   /** The answer to DescribeCluster from a process without data. */
   noClusterYet: 'this member does not know its cluster yet',
+  /** The answer of a process without data to a member that opens a connection. */
+  notMemberYet: 'the called replica is not a member yet',
   /** A member refuses a peer, which then checks whether a repair has replaced its cluster. */
   replaced: 'the cluster was repaired without the member that calls',
   /** A member refuses a peer, which then checks whether it is still a member. */

@@ -5,8 +5,9 @@ import { networkInterfaces } from 'node:os';
 import { LRUCache } from 'lru-cache';
 import { parseAddress } from '../config/self-management.js';
 import { type Resolver, systemResolver } from '../config/srv.js';
-import { type HostPort, isLoopback, withHost } from '../config/urls.js';
+import { type HostPort, withHost } from '../config/urls.js';
 import { DISCOVERY_TIMEOUT_MS } from '../lib/limits.js';
+import { isLoopback } from '../lib/names.js';
 import { within } from '../net/within.js';
 
 /**

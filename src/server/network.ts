@@ -1,7 +1,8 @@
 import { isIP } from 'node:net';
 import type { ServerConfig } from '../config/server-config.js';
-import { type HostPort, isLoopback, isWildcard, toUrls, withHost } from '../config/urls.js';
+import { type HostPort, isWildcard, toUrls, withHost } from '../config/urls.js';
 import { SystemClock } from '../lib/clock.js';
+import { isLoopback } from '../lib/names.js';
 import type { Network } from '../lifecycle/ports.js';
 import { DESCRIBE_TIMEOUT_MS, type Discovery, type Survey } from '../lifecycle/survey.js';
 import type { AdmitArgs } from '../rpc/generated/raftkv.join.js';

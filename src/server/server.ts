@@ -17,6 +17,7 @@ import { waitForDiskSpace } from '../storage/files.js';
 import { removeGarbage } from '../storage/garbage.js';
 import { openDataDirectory } from '../storage/leveldb/level-disk.js';
 import { finishSettingAside } from '../storage/set-aside.js';
+import { calledWithinMs } from '../transport/peer.js';
 import { dataFolders } from './data-directory.js';
 import { readKeys } from './keys.js';
 import { chooseFreePorts, requireDescriptors } from './listeners.js';
@@ -77,7 +78,11 @@ export async function startServer(
   const waiting = new Waiting(setup);
   const lifecycle = await Lifecycle.start<Served>(
     {
-      settings: { ...config, hasWalDir: config.walDir !== null },
+      settings: {
+        ...config,
+        hasWalDir: config.walDir !== null,
+        listenMs: calledWithinMs(toUrls(config.listenPeerUrls), config.electionTimeoutMs),
+      },
       policy,
       clock: new SystemClock(),
       wallClock: Date.now,

@@ -4,8 +4,7 @@ import { waitingRoutes } from '../api/http/routes.js';
 import { clientSideUrls } from '../config/server-config.js';
 import { toUrls } from '../config/urls.js';
 import { VERSION } from '../lib/version.js';
-import type { WaitingPorts } from '../lifecycle/ports.js';
-import type { Replica } from '../rpc/generated/raftkv.join.js';
+import type { WaitingPeer, WaitingPorts } from '../lifecycle/ports.js';
 import { openPeerPort, type PeerServer } from '../transport/server.js';
 import type { Setup } from './keys.js';
 import { connectionLimits, httpAccess } from './listeners.js';
@@ -67,13 +66,13 @@ export class Waiting implements WaitingPorts {
     this.clear();
   }
 
-  async openPeerPort(describe: () => Replica): Promise<void> {
+  async openPeerPort({ describe, onCalled }: WaitingPeer): Promise<void> {
     const { config, peerTls } = this.setup;
-    await this.openProbes();
     this.#peerPort ??= await openPeerPort(this.setup, {
       listenUrls: toUrls(config.listenPeerUrls),
       tls: peerTls?.server ?? null,
       maxConnections: connectionLimits().peers,
+      onCalled,
       join: { describe, admit: () => Promise.reject(new Error(CANNOT_ADMIT)) },
     });
   }

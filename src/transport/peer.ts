@@ -6,12 +6,14 @@ import { asError } from '../lib/errors.js';
 import { formatId } from '../lib/ids.js';
 import { MAX_MESSAGE_BYTES } from '../lib/limits.js';
 import { LimitedLog, type Logger, RoutineWarning } from '../lib/logger.js';
+import { isLoopback } from '../lib/names.js';
 import { VERSION } from '../lib/version.js';
+import { parseEndpoint } from '../net/urls.js';
 import { within } from '../net/within.js';
 import { type MemberId, statusRequest } from '../raft/messages.js';
 import { type Introduction, type PeerMessage, RaftService } from '../rpc/generated/raftkv.raft.js';
 import type { CallStatus } from '../rpc/handlers.js';
-import { Status } from '../rpc/status.js';
+import { ProtocolText, Status } from '../rpc/status.js';
 import { MalformedMessageError } from '../rpc/wire.js';
 import { dial, type PeerSecurity, PortClosedError, RejectedError } from './dial.js';
 import type { Handshake } from './handshake.js';
@@ -29,12 +31,13 @@ import { PeerStream } from './stream.js';
 
 /** The backoff between connection attempts. It doubles with each failure. */
 const BACKOFF = { firstMs: 50, maxMs: 1_000 };
+/** The backoff for a closed port on this machine, where an attempt costs almost nothing. */
+const LOOPBACK_BACKOFF = { firstMs: 50, maxMs: 100 };
 /**
- * The number of consecutive connection attempts that may fail before a warning is logged. The first
- * failures are not reported because the peer may just be restarting. Together, these attempts take
- * about one second.
+ * How long connection attempts may fail before a warning is logged. The first failures are not
+ * reported because the peer may just be restarting.
  */
-const QUIET_FAILURES = 4;
+const QUIET_MS = 1_500;
 /**
  * The interval between keepalive pings. It is short enough to detect a dead connection within four
  * seconds, for example when the peer's machine has lost power.
@@ -42,6 +45,20 @@ const QUIET_FAILURES = 4;
 const KEEPALIVE_MS = 2_000;
 /** After a graceful shutdown, a peer may be absent for this long before a warning is logged. */
 const RESTART_MS = 60_000;
+
+/**
+ * How long a port that was closed must be open until every member that expects a peer there, and
+ * can reach it, has called. This is 0 if no member can know the address.
+ */
+export function calledWithinMs(listenUrls: readonly string[], electionTimeoutMs: number): number {
+  if (listenUrls.every((url) => url.endsWith(':0'))) return 0;
+  if (listenUrls.every(isLoopbackUrl)) return 3 * LOOPBACK_BACKOFF.maxMs;
+  return 2 * Math.max(BACKOFF.maxMs, electionTimeoutMs);
+}
+
+function isLoopbackUrl(url: string): boolean {
+  return isLoopback(parseEndpoint(url)?.host ?? '');
+}
 
 export interface PeerOptions extends PeerSecurity {
   readonly memberId: MemberId;
@@ -261,8 +278,8 @@ export class Peer {
     const { signal } = this.#closing;
     const clock = new SystemClock();
     let failures = 0;
-    /** Consecutive failures while the peer was expected to be running. */
-    let unexpected = 0;
+    /** When to warn if the attempts keep failing. Null unless the peer is unexpectedly absent. */
+    let warnAt: number | null = null;
     while (!signal.aborted) {
       const url = this.urls[failures % this.urls.length] as string;
       const wasDown = this.isDown;
@@ -270,24 +287,26 @@ export class Peer {
       try {
         await this.#connect(line, url);
         failures = 0;
-        unexpected = 0;
+        warnAt = null;
       } catch (thrown) {
         failures++;
+        const error = asError(thrown);
+        const isRejected = error instanceof RejectedError;
+        // A stopping process rejects connections too. Only a port that was closed in between
+        // shows that the peer has restarted.
+        if (isRejected && wasDown) this.#stoppedAt = -Infinity;
         // A joining peer first rejects connections, and then closes its port for a moment when it
-        // becomes a member. Counted together, these failures would get the peer reported as
-        // unreachable. A rejection shows that the peer is running, so reset the count.
-        if (thrown instanceof RejectedError) {
-          unexpected = 0;
-          // A stopping process rejects connections too. Only a port that was closed in between
-          // shows that the peer has restarted.
-          if (wasDown) this.#stoppedAt = -Infinity;
-        }
-        unexpected = this.#mayBeAbsent ? 0 : unexpected + 1;
-        if (!signal.aborted) this.#onUnconnected(url, asError(thrown), unexpected);
+        // becomes a member. A rejection shows that the peer is running, so start the time again.
+        if (isRejected || this.#mayBeAbsent) warnAt = null;
+        else warnAt ??= clock.now() + QUIET_MS;
+        const isOverdue = warnAt !== null && clock.now() >= warnAt;
+        if (isOverdue) warnAt = Infinity;
+        if (!signal.aborted) this.#onUnconnected(url, error, isOverdue);
       }
       line.isConnecting = false;
       this.#changed.notifyAll();
-      await clock.sleep(backoffMs(BACKOFF, failures), signal);
+      const backoff = this.#closedUrls.has(url) && isLoopbackUrl(url) ? LOOPBACK_BACKOFF : BACKOFF;
+      await clock.sleep(backoffMs(backoff, failures), signal);
     }
   }
 
@@ -322,14 +341,15 @@ export class Peer {
     throw new RejectedError(status.message);
   }
 
-  #onUnconnected(url: string, error: Error, unexpected: number): void {
+  #onUnconnected(url: string, error: Error, isOverdue: boolean): void {
     if (error instanceof PortClosedError) this.#closedUrls.add(url);
     else this.#closedUrls.delete(url);
     const { message: reason } = error;
-    if (unexpected === 0) {
-      this.#logger.debug({ url, reason }, RoutineWarning.dialFailed);
-    } else if (error instanceof RejectedError || unexpected === QUIET_FAILURES + 1) {
+    const isFirstStart = reason === ProtocolText.notMemberYet && this.#incarnationId === undefined;
+    if (isOverdue || (error instanceof RejectedError && !this.#mayBeAbsent && !isFirstStart)) {
       this.#limitedLog.warn(reason, { url, reason }, RoutineWarning.dialFailed);
+    } else {
+      this.#logger.debug({ url, reason }, RoutineWarning.dialFailed);
     }
   }
 }

@@ -21,6 +21,7 @@ import { ProtocolText, Status } from '../rpc/status.js';
 import { openListeners, TlsAcceptor } from '../tls/listeners.js';
 import { acceptCaller } from '../tls/peer-secret.js';
 import type { ServerTls } from '../tls/port-tls.js';
+import type { Caller } from './handshake.js';
 import type { JoinHandler } from './join.js';
 import type { RequestHandler } from './messages.js';
 import type { PeerOptions } from './peer.js';
@@ -46,6 +47,8 @@ interface PeerPortOptions {
    * has been identified as a member.
    */
   readonly budget?: MemoryBudget;
+  /** While the process is not a member, receives the introduction of each member that calls. */
+  readonly onCalled?: (caller: Introduction) => void;
   /**
    * Handles the Join service. A member of a static cluster (one that runs without `--join`) sets
    * this field only while the member has no data.
@@ -114,7 +117,7 @@ export async function openPeerPort(
 
   const budget = options.budget ?? new MemoryBudget({ logger });
   const unary = describeService(options, logRejection);
-  const onStream = transport ? streamHandler(transport, options, logRejection) : refuseStream;
+  const onStream = streamHandler(transport, options, logRejection);
   const streams = new Map([[RaftService.Stream.path, onStream]]);
   const server = new GrpcServer({
     table: { unary, streams },
@@ -179,30 +182,30 @@ export async function openPeerPort(
   };
 }
 
-const refuseStream: StreamHandler = (call) => {
-  call.end({ code: Status.UNAVAILABLE, message: 'the called replica is not a member yet' });
-  return { onMessage() {}, onEnd() {}, onCancel() {} };
-};
-
 /**
  * Handles the gRPC stream that another member opens to this one. The caller introduces itself in
  * its first message, and its identity is checked once, at that point.
  */
 function streamHandler(
-  transport: GrpcTransport,
-  { tls }: PeerPortOptions,
+  transport: GrpcTransport | undefined,
+  { tls, onCalled }: PeerPortOptions,
   onRejected: OnRejected,
 ): StreamHandler {
   return (call, context) => {
     const { peerAddress, peerCertificate } = context;
+    const checkCertificate: Caller['checkCertificate'] = (peerURLs) => {
+      const hosts = peerURLs && toHosts(peerURLs);
+      const reason = peerCertificate && tls?.checkMember(peerCertificate, hosts);
+      return reason ? `${reason}; ${CERTIFICATE_REMEDY}` : null;
+    };
     const onIntroduction = async (introduction: Introduction): Promise<void> => {
+      if (transport === undefined) {
+        if (checkCertificate(null) === null) onCalled?.(introduction);
+        return stream.close({ code: Status.UNAVAILABLE, message: ProtocolText.notMemberYet });
+      }
       const { fromId } = introduction;
       const answer = await transport.options.handshake.answer(introduction, {
-        checkCertificate: (peerURLs) => {
-          const hosts = peerURLs && toHosts(peerURLs);
-          const reason = peerCertificate && tls?.checkMember(peerCertificate, hosts);
-          return reason ? `${reason}; ${CERTIFICATE_REMEDY}` : null;
-        },
+        checkCertificate,
         isRunning: (incarnationId) => transport.getOrAddPeer(fromId).isRunning(incarnationId),
       });
       if (stream.isOver) return;

@@ -1,7 +1,10 @@
+import assert from 'node:assert/strict';
 import { crc32 } from 'node:zlib';
 import { FIRST_COMMAND_VERSION } from '../../src/kv/commands.js';
 import { encodeMemberKey } from '../../src/kv/members.js';
 import { RaftkvError } from '../../src/lib/errors.js';
+import { decideStatic } from '../../src/lifecycle/static-rules.js';
+import { NO_ANSWER } from '../../src/lifecycle/survey.js';
 import type { MembershipChange } from '../../src/member/environment.js';
 import { Member, type MemberPorts } from '../../src/member/member.js';
 import { defaultMemberOptions, type MemberOptions } from '../../src/member/options.js';
@@ -157,13 +160,29 @@ export class SimulatedCluster {
     this.sim.count('lost disk');
     this.crash(host, 'power');
     host.volume = new Volume(host.volume.random);
-    this.boot(host);
+    if (this.#initialMembers.voters.every((voter) => voter === host.id)) this.#listen(host);
+    else this.boot(host);
     host.isDamaged = host.isRetired = true;
   }
 
-  /** Whether `host` began the cluster alone. With an empty disk, it would do so again. */
-  isOnlyInitialMember({ id }: Host): boolean {
-    return this.#initialMembers.voters.every((voter) => voter === id);
+  /**
+   * The member that began the cluster alone has no peer to ask, so the calls of the others must
+   * keep it from starting. self-managed/run-founder.ts covers calls that are lost or late.
+   */
+  #listen({ id, name }: Host): void {
+    const callers = this.running.flatMap(({ serving }) => {
+      const details = { toId: id, peerURLs: [], version: '', isForEntries: false };
+      return serving ? { ...serving.identity.credentialsFor(id), ...details } : [];
+    });
+    if (callers.length === 0) return;
+    this.sim.count('lost disk of the only initial member');
+    const state = { own: NO_ANSWER, recent: [], hasSeenOffer: false, seenCluster: null, callers };
+    const nobody = { answers: [], discovered: [], withOwnId: [], gaps: [] };
+    const members = [{ id, name, peerURLs: [] }];
+    const bootstrap = { members, memberId: id, clusterId: CLUSTER_ID };
+    assert.throws(() => decideStatic(state, nobody, { kind: 'static', state: 'new', bootstrap }), {
+      code: 'MEMBER_DATA_LOST',
+    });
   }
 
   /**

@@ -2,6 +2,7 @@ import { randomInt } from 'node:crypto';
 import { parseArgs } from 'node:util';
 import { runSeed } from './run-seed.js';
 import { runBootstrapSeed } from './self-managed/run-bootstrap.js';
+import { runFounderSeed } from './self-managed/run-founder.js';
 import { runMistakesSeed } from './self-managed/run-mistakes.js';
 import { runRepairSeed } from './self-managed/run-repair.js';
 import { runSelfManagedSeed } from './self-managed/run-seed.js';
@@ -25,6 +26,7 @@ By default, it simulates static clusters with all kinds of faults. Or choose one
   --bootstrap      the beginning of static and self-managed clusters, also from backups
   --repair         static and self-managed clusters that lose their majority
   --mistakes       operators who roll back, clone, repair and restore machines
+  --founder        the initial members of a cluster that has grown lose their disks
 `;
 
 const MODES: Record<string, (options: RunOptions) => Promise<void>> = {
@@ -35,6 +37,7 @@ const MODES: Record<string, (options: RunOptions) => Promise<void>> = {
   bootstrap: runBootstrapSeed,
   repair: runRepairSeed,
   mistakes: runMistakesSeed,
+  founder: runFounderSeed,
 };
 const PROGRESS_SEEDS = 250;
 

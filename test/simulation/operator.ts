@@ -117,7 +117,6 @@ export class Operator {
       isCertain &&
       voters.length >= 3 &&
       voters.includes(host.id) &&
-      !cluster.isOnlyInitialMember(host) &&
       cluster.knowIncarnationAfter(0, host)
     );
   }

@@ -1,6 +1,6 @@
 import { BlockList, isIP } from 'node:net';
 import { ConfigError } from '../../config/errors.js';
-import { isLoopback } from '../../config/urls.js';
+import { isLoopback } from '../../lib/names.js';
 
 /** Returns the first non-empty value among the named environment variables. */
 export function readVariable(...names: string[]): string | undefined {

@@ -2,7 +2,8 @@ import { existsSync } from 'node:fs';
 import { isIP } from 'node:net';
 import { join, resolve } from 'node:path';
 import { wholeNumber } from '../../config/option.js';
-import { formatAddress, isLoopback } from '../../config/urls.js';
+import { formatAddress } from '../../config/urls.js';
+import { isLoopback } from '../../lib/names.js';
 import { shellExport, shellWord } from '../../lib/shell.js';
 import {
   Authority,

@@ -20,6 +20,12 @@ export type PeerCredentials = Pick<
   'clusterId' | 'timeline' | 'fromId' | 'incarnation' | 'knownIncarnation' | 'hasLeader'
 >;
 
+/**
+ * A leader that was paused or cut off believes for about one election timeout that it still leads.
+ * One caller alone must therefore claim a leader for this many election timeouts.
+ */
+const CLAIM_TIMEOUTS = 3;
+
 type Store = Pick<
   RaftStoreOnDisk,
   'incarnations' | 'saveIncarnations' | 'timeline' | 'saveTimeline'
@@ -51,6 +57,8 @@ type Store = Pick<
 export class MemberIdentity implements ClusterIdentity {
   readonly clusterId: bigint;
   readonly incarnation: Incarnation;
+  /** The first caller that has claimed a leader in `stopIfSecondCluster`, and when it did. */
+  #claim: { readonly fromId: bigint; readonly at: number } | null = null;
 
   constructor(
     private readonly context: MemberContext,
@@ -211,6 +219,31 @@ export class MemberIdentity implements ClusterIdentity {
   }
 
   /**
+   * Stops this member permanently if it has started a second cluster, because the first one could
+   * not reach it at its first start. That is certain only if both clusters have a leader. Call this
+   * for each authenticated caller.
+   */
+  stopIfSecondCluster(caller: Introduction): void {
+    const { memberId, consensus, clock, electionTimeoutMs } = this.context;
+    const { fromId, toId, timeline, knownIncarnation, hasLeader } = caller;
+    if (!knownIncarnation || consensus.isStopped || relate(this, caller) !== 'unrelated') return;
+    // A rehearsal of a restore can have the IDs and addresses of the original, so it proves less.
+    const hasRunThere = toId === memberId && timeline?.origin === 0n;
+    // A replica gets a new ID when it loses its data, so only its address can match.
+    const hasBegunAlone = this.incarnation.number === 1 && consensus.otherVoters.length === 0;
+    if (!hasLeader && this.#claim?.fromId === fromId) this.#claim = null;
+    if (!hasLeader || !consensus.hasActiveLeader() || !(hasRunThere || hasBegunAlone)) return;
+    this.#claim ??= { fromId, at: clock.now() };
+    const hasLasted = clock.now() >= this.#claim.at + CLAIM_TIMEOUTS * electionTimeoutMs;
+    if (this.#claim.fromId === fromId && !hasLasted) return;
+    const text =
+      `this member has started a second cluster: ${describeCaller(caller)}. The data directory ` +
+      'is kept; see docs/how-to/runbooks.md, "A member has started a second cluster"';
+    // The other cluster knows no incarnation of this directory, so later starts report lost data.
+    this.#refuse(new MemberError('MEMBER_DATA_LOST', text), 0);
+  }
+
+  /**
    * Called whenever `peer` has refused a connection because its cluster has no record of this
    * member (see `reportIfForgotten`). This member may stop as a result.
    */
@@ -257,20 +290,32 @@ export class MemberIdentity implements ClusterIdentity {
    * incarnation, and be accepted.
    */
   onMembers(): void {
-    const { consensus, logger } = this.context;
     const { refusal } = this;
-    if (refusal === null || consensus.isStopped) return;
+    if (refusal === null || this.context.consensus.isStopped) return;
+    this.#refuse(refusal, this.store.incarnations.published);
+  }
+
+  /** Stops the member, and marks its data directory so that no later start succeeds. */
+  #refuse(refusal: MemberError, published: number): void {
     this.node.halt();
     void this.store
-      .saveIncarnations({ ...this.store.incarnations, isRefused: true })
+      .saveIncarnations({ published, isRefused: true })
       .catch((err: unknown) => {
-        logger.error(
+        this.context.logger.error(
           { err },
           'failed to record in the data directory that the cluster refused this member',
         );
       })
       .then(() => this.leave(refusal));
   }
+}
+
+/** Says for an error message which cluster expects a member at this address. */
+export function describeCaller({ clusterId, fromId, toId }: Introduction): string {
+  return (
+    `member ${formatId(fromId)} of cluster ${formatId(clusterId)} expects member ` +
+    `${formatId(toId)} at this address, and knows that it has run with other data`
+  );
 }
 
 function refusalError({ published }: IncarnationRecord): MemberError {

@@ -109,11 +109,17 @@ export class Connections {
     const { addresses, profile } = this.world;
     const ours = this.handshake.introduce(id, false);
     const reply = await addresses
-      .call(this.process, urls[0]!, 2 * profile.raft.electionTimeoutMs, async ({ process }) => {
-        const peer = process?.connections;
-        if (!peer || !process.member) throw new Error('the called replica is not a member yet');
-        return { peer, ...(await peer.#answer(ours)) };
-      })
+      .call(
+        this.process,
+        urls[0]!,
+        2 * profile.raft.electionTimeoutMs,
+        async ({ process, onCalled }) => {
+          onCalled?.(ours);
+          const peer = process?.connections;
+          if (!peer || !process.member) throw new Error('the called replica is not a member yet');
+          return { peer, ...(await peer.#answer(ours)) };
+        },
+      )
       .catch((error: Error) => error);
     const isPortClosed = reply instanceof Error && reply.message === PORT_CLOSED;
     this.#closedPorts[isPortClosed ? 'add' : 'delete'](id);

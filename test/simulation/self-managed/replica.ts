@@ -3,7 +3,13 @@ import { raisedRevision } from '../../../src/kv/timeline.js';
 import type { Resources } from '../../../src/lib/resources.js';
 import type { NewIdentity, Policy } from '../../../src/lifecycle/decision.js';
 import { Lifecycle } from '../../../src/lifecycle/lifecycle.js';
-import type { LifecyclePorts, MemberHost, Network, Site } from '../../../src/lifecycle/ports.js';
+import type {
+  LifecyclePorts,
+  MemberHost,
+  Network,
+  Site,
+  WaitingPeer,
+} from '../../../src/lifecycle/ports.js';
 import { type DataFolders, SEEN_CLUSTER_FILE } from '../../../src/lifecycle/set-aside.js';
 import { isEstablished, NO_ANSWER } from '../../../src/lifecycle/survey.js';
 import { MemberError } from '../../../src/member/errors.js';
@@ -66,6 +72,8 @@ export class Replica extends Machine {
   process: MemberProcess | null = null;
   /** Null while its peer port is closed. */
   handler: JoinHandler | null = null;
+  /** Receives the introductions of callers while it has no member. */
+  onCalled: WaitingPeer['onCalled'] | null = null;
   /** Its `--initial-cluster-state`, in a static cluster. */
   clusterState: 'new' | 'existing' = 'new';
   /** Its `--initial-cluster`. Null: all replicas. */
@@ -145,6 +153,11 @@ export class Replica extends Machine {
     this.launch();
   }
 
+  /** Its `--initial-cluster` stays as it is now, even if more replicas are created. */
+  keepInitialCluster(): void {
+    this.#listed = this.#initialCluster;
+  }
+
   /** As `raftkv repair`, after its checks. */
   repair(): void {
     this.process!.isRepairDue = true;
@@ -173,7 +186,7 @@ export class Replica extends Machine {
     const { scheduler, addresses, profile } = this.world;
     scheduler.note(`${this.name} ends (${mode})`);
     super.crash();
-    this.handler = null;
+    this.handler = this.onCalled = null;
     this.#endMember(mode);
     this.volume.crash(mode);
     if (profile.discovery.needsProcess) addresses.unlist(this);
@@ -252,6 +265,7 @@ export class Replica extends Machine {
         forceNewCluster: false,
         initialCorruptCheck: false,
         hasWalDir: false,
+        listenMs: 2 * this.world.profile.raft.electionTimeoutMs,
       },
       policy: () => this.#policy(),
       clock: this.#clockOf(this),
@@ -264,10 +278,11 @@ export class Replica extends Machine {
           if (this.process === null) for (const id of this.#answered) this.seenClusters.add(id);
           this.#answered.clear();
         },
-        openPeerPort: async (describe) => {
+        openPeerPort: async ({ describe, onCalled }) => {
+          this.onCalled = onCalled;
           this.handler = { describe, admit: () => Promise.reject(new Error('it is no member')) };
         },
-        closePeerPort: async () => void (this.handler = null),
+        closePeerPort: async () => void (this.handler = this.onCalled = null),
         closeProbes: async () => undefined,
       },
       folders: this.#folders(),

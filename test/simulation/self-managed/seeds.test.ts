@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { test } from 'node:test';
+import { runFounderSeed } from './run-founder.js';
 import { runMistakesSeed } from './run-mistakes.js';
 import { runSelfManagedSeed } from './run-seed.js';
 
@@ -23,3 +24,8 @@ test('a seed decides everything that happens', async () => {
   };
   assert.equal(await hashOfTrace(), await hashOfTrace());
 });
+
+for (let seed = 1; seed <= 8; seed++) {
+  test(`no second cluster lasts in npm run sim -- --founder --seed ${seed}`, () =>
+    runFounderSeed({ seed }));
+}

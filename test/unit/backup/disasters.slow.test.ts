@@ -67,7 +67,7 @@ async function start(world: World, directory: string, chosen?: File): Promise<Ou
       const others = answers.filter((answer) => answer !== own);
       const bootstrap = { members: MEMBERS, memberId: own.id, clusterId: 7n };
       return decideStatic(
-        { own, recent: [], hasSeenOffer: true, seenCluster: null },
+        { own, recent: [], hasSeenOffer: true, seenCluster: null, callers: [] },
         { answers: others, discovered: others, withOwnId: [], gaps: [] },
         { kind: 'static', state: 'new', bootstrap },
       );

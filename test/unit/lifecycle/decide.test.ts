@@ -36,7 +36,8 @@ function member(url: string, fields: Partial<ClusterDescription> | object = {}):
 
 /** What `a` decides. */
 function decideBeside(policy: Policy, answers: SurveyAnswer[], more: Partial<JoiningState> = {}) {
-  const state = { own: empty('a'), recent: [], hasSeenOffer: false, seenCluster: null, ...more };
+  const nothing = { recent: [], hasSeenOffer: false, seenCluster: null, callers: [] };
+  const state = { own: empty('a'), ...nothing, ...more };
   const found = { answers, discovered: answers, withOwnId: [], gaps: [] };
   return policy.kind === 'static'
     ? decideStatic(state, found, policy)

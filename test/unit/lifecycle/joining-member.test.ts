@@ -57,6 +57,7 @@ class Replicas {
           forceNewCluster: false,
           initialCorruptCheck: false,
           hasWalDir: false,
+          listenMs: 0,
         },
         formerPeerUrls: [],
         signal: new AbortController().signal,

@@ -79,12 +79,14 @@ export function testHandshake(
     }),
     reportIfForgotten: () => false,
     onForgottenBy: () => undefined,
+    stopIfSecondCluster: () => undefined,
     latestIncarnation: () => undefined,
     accepts: () => true,
     ...differences,
   };
   return new MemberHandshake({
     memberId,
+    peerURLs: [],
     identity,
     clock: new SystemClock(),
     peers: () => knowledge().peers?.() ?? [],
