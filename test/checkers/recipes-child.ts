@@ -1,44 +1,18 @@
 // An application that uses the recipes, and records what it sees. It runs until it is killed.
 import { randomInt, randomUUID } from 'node:crypto';
-import { appendFileSync } from 'node:fs';
+import { appendFileSync, readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type * as library from '../../src/client.js';
-
-/** An entry of the history. `step` in go/recipes/main.go says what each kind allows. */
-export interface Operation {
-  /** A later line with the same ID replaces this one. */
-  readonly id: string;
-  readonly object: string;
-  /** `refused` withdraws an operation that certainly had no effect. */
-  readonly kind:
-    | 'acquire'
-    | 'release'
-    | 'fenced-write'
-    | 'complete'
-    | 'skip'
-    | 'succeed'
-    | 'add'
-    | 'get'
-    | 'refused';
-  readonly client: number;
-  /** Microseconds on the monotonic clock, which all processes of a machine share. */
-  readonly call: number;
-  /** Absent while the outcome is unknown. */
-  readonly return?: number;
-  readonly token?: number;
-  readonly permits?: number;
-  readonly amount?: number;
-  readonly value?: number;
-  /** The ticks of the job are numbered consecutively. */
-  readonly tick?: number;
-  readonly attempt?: number;
-  readonly lastCompleted?: number;
-}
+import type * as etcd from '../../src/etcd.js';
+import { now, type Operation, PERMITS, type Service } from './history.js';
+import { Session } from './session.js';
 
 export interface Settings {
   readonly endpoints: string[];
   readonly file: string;
+  /** While this file contains a number, owners keep their claims. Each hold has a new number. */
+  readonly holdFile: string;
   readonly index: number;
   readonly ttlMs: number;
   /** After SIGUSR2, the next work of the job blocks the event loop for this long. */
@@ -47,7 +21,6 @@ export interface Settings {
 
 /** Several, because callers in one process must exclude each other too. */
 const CALLERS = 2;
-const PERMITS = 2;
 const MAX_READERS = 1_000;
 const POLL_MS = 30;
 const MAX_PAUSE_MS = 400;
@@ -63,10 +36,19 @@ const WORK_FAILED = new Error('the work has failed on purpose');
 // The built library, in the format in which plant.cjs can change it.
 const require = createRequire(import.meta.url);
 const { connect } = require('../../dist/commonjs/client.js') as typeof library;
-const { endpoints, file, index, ttlMs, blockMs } = JSON.parse(process.argv[2]!) as Settings;
+const { RemoteClient } = require('../../dist/commonjs/etcd.js') as typeof etcd;
+const settings = JSON.parse(process.argv[2]!) as Settings;
+const { endpoints, file, holdFile, index, ttlMs, blockMs } = settings;
 const c = await connect({ endpoints, logger: console, defaultTimeoutMs: 15_000 });
 
-const now = () => Number(process.hrtime.bigint() / 1000n);
+/** 0 outside of a hold. */
+let currentHold = 0;
+setInterval(() => (currentHold = Number(readFileSync(holdFile, 'utf8'))), POLL_MS);
+
+async function waitWhile(condition: () => boolean): Promise<void> {
+  while (condition()) await sleep(POLL_MS);
+}
+
 const current = (name: string, periodMs: number) => `${name}-${Math.floor(Date.now() / periodMs)}`;
 /** Some callers give up while they wait, which must not disturb the others. */
 const lockOptions = () => ({ ttlMs, ...(randomInt(4) === 0 && { waitMs: randomInt(200) }) });
@@ -76,7 +58,7 @@ function record(...operations: Operation[]): void {
   appendFileSync(file, operations.map((operation) => `${JSON.stringify(operation)}\n`).join(''));
 }
 
-type Begun = Pick<Operation, 'object' | 'client' | 'call' | 'tick' | 'attempt' | 'lastCompleted'>;
+type Begun = Omit<Operation, 'id' | 'kind' | 'return'>;
 const begin = (object: string, client: number): Begun => ({ object, client, call: now() });
 const pending = (begun: Begun, kind: Operation['kind']) => ({ ...begun, kind, id: randomUUID() });
 const ended = (begun: Begun, kind: Operation['kind']) => ({
@@ -85,27 +67,29 @@ const ended = (begun: Begun, kind: Operation['kind']) => ({
 });
 
 function ignoreExpected(error: unknown): void {
-  const expected = /^(CLIENT_|COORDINATION_(LEASE_LOST|TIMEOUT))/;
+  const expected = /^(CLIENT_|COORDINATION_(LEASE_LOST|TIMEOUT|GAVE_UP))/;
   if (error !== WORK_FAILED && !expected.test((error as library.ClientError).code)) throw error;
 }
 
 /**
  * Acts as an owner until `work` has ended or the signal fires. The work needs the cluster, so an
  * owner that is cut off keeps its claim for as long as the library allows. The recorded ownership
- * ends at the last moment at which the signal had not fired.
+ * ends at the last moment at which the signal had not fired. A hold prolongs the work.
  */
 async function own(
   begun: Begun,
-  claim: { readonly token: number; readonly signal: { readonly aborted: boolean } },
+  claim: Pick<library.Claim, 'key' | 'token'> & { readonly signal: { readonly aborted: boolean } },
   permits = 1,
   work: () => Promise<unknown> = () => c.get('work'),
 ): Promise<void> {
-  const { token } = claim;
+  const { key, token } = claim;
+  const lease = /\/([0-9a-f]{8,})$/.exec(key)?.[1];
   const release = { ...ended(begun, 'release'), token };
-  record({ ...release, id: randomUUID(), kind: 'acquire', permits }, release);
+  record({ ...release, id: randomUUID(), kind: 'acquire', permits, lease }, release);
   const working = sleep(randomInt(3 * POLL_MS))
     .then(work)
     .catch(ignoreExpected)
+    .then(() => waitWhile(() => currentHold > 0 && !claim.signal.aborted))
     .then(() => false);
   for (let isWorking = true; ; isWorking = await Promise.race([working, sleep(POLL_MS, true)])) {
     const at = now();
@@ -144,6 +128,12 @@ async function useLock(client: number): Promise<void> {
   await c.withLock('lock', (lock) => own(begun, lock, 1, () => write(lock)), lockOptions());
 }
 
+/** The operator keeps a key below the name of this lock, which the recipe must read past. */
+async function useParentLock(client: number): Promise<void> {
+  const begun = begin('parentLock', client);
+  await c.withLock('parentLock', (lock) => own(begun, lock), lockOptions());
+}
+
 async function useSemaphore(client: number): Promise<void> {
   const begun = begin('semaphore', client);
   await hold(begun, await c.semaphore('semaphore', PERMITS).acquire(lockOptions()), PERMITS);
@@ -165,7 +155,7 @@ async function useElection(client: number): Promise<void> {
   const candidate = await new Promise<library.Candidate>((resolve, reject) => {
     const work = async (term: library.LeaderTerm) => {
       await own(begun, term, 1, async () => {
-        while (mustLead) await sleep(POLL_MS);
+        await waitWhile(() => mustLead);
         await c.get('work');
       });
       // After a lost term, the candidate must campaign again by itself.
@@ -176,8 +166,31 @@ async function useElection(client: number): Promise<void> {
   await candidate.close();
 }
 
+const remote = new RemoteClient({ endpoints });
+
+/** Competes with the library for the lock or the election, through a service of the server. */
+function serviceCaller(service: Service, object: string): (client: number) => Promise<void> {
+  let session: Session | undefined;
+  return async (client) => {
+    // It sits out every other hold, so that its lease can be in a backup, and idle at the restore.
+    await waitWhile(() => currentHold > 0 && (currentHold + client) % 2 === 0);
+    session ??= await Session.open(remote, ttlMs);
+    try {
+      const begun = { ...begin(object, client), service };
+      const grant = await session.acquire(service, object);
+      await own(begun, grant);
+      await grant.release();
+    } catch (error) {
+      await session.close();
+      session = undefined;
+      throw error;
+    }
+  };
+}
+
 async function useOnce(client: number): Promise<void> {
-  const begun = begin(current('once', ONCE_PERIOD_MS), client);
+  const key = currentHold > 0 ? `once-${currentHold}` : current('once', ONCE_PERIOD_MS);
+  const begun = begin(key, client);
   const work = async (claim: Parameters<typeof own>[1]) => {
     await own(begun, claim);
     if (randomInt(3) === 0) throw WORK_FAILED;
@@ -264,7 +277,7 @@ function isLost(assigned: library.AssignedItem): boolean {
 function startAssignment(client: number): void {
   const waiting = new Map(ITEMS.map((item) => [item, begin(`assign-${item}`, client)]));
   const work = async (assigned: library.AssignedItem) => {
-    const { item, token } = assigned;
+    const { item, key, token } = assigned;
     const begun = waiting.get(item)!;
     waiting.set(item, begin(begun.object, client));
     const isForfeited = randomInt(4) === 0;
@@ -273,7 +286,7 @@ function startAssignment(client: number): void {
         return isLost(assigned);
       },
     };
-    await own(begun, { token, signal }, 1, async () => {
+    await own(begun, { key, token, signal }, 1, async () => {
       await writeFenced(assigned, begun);
       while (!isForfeited && !assigned.signal.aborted) await sleep(POLL_MS);
       // Some work stops so slowly that the next owner is already waiting for the item.
@@ -297,8 +310,10 @@ async function repeat(use: (client: number) => Promise<void>, client: number): P
   }
 }
 
-for (const use of [useLock, useSemaphore, useReadWriteLock, useOnce, useCounter]) {
-  for (let caller = 0; caller < CALLERS; caller++) void repeat(use, index * CALLERS + caller);
+for (let caller = 0; caller < CALLERS; caller++) {
+  const recipes = [useLock, useParentLock, useSemaphore, useReadWriteLock, useOnce, useCounter];
+  const services = [serviceCaller('Lock', 'lock'), serviceCaller('Election', 'election')];
+  for (const use of [...recipes, ...services]) void repeat(use, index * CALLERS + caller);
 }
 // A coordinator has only one candidate for an election.
 void repeat(useElection, index * CALLERS);

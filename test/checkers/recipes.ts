@@ -1,17 +1,21 @@
 import assert from 'node:assert/strict';
 import { randomInt } from 'node:crypto';
-import { mkdtempSync, readFileSync, writeFileSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { eventually, run } from '../support/programs.js';
+import type { Bootstrap } from '../system/cluster/harness.js';
 import { freePort } from '../system/cluster/ports.js';
 import { type Running, startLogged } from '../unit/cli/processes.js';
-import type { Operation, Settings } from './recipes-child.js';
+import { HistoryFile, now, type Operation, SERVICES } from './history.js';
+import { Operator, STATIC_ACTIONS } from './operator.js';
+import type { Settings } from './recipes-child.js';
 import { buildGo, type Faults, pick, shuffled, Testbed } from './testbed.js';
 
 const APPLICATIONS = 3;
 const RECIPES = [
   'lock',
+  'parentLock',
   'semaphore',
   'readWriteLock',
   'election',
@@ -19,6 +23,7 @@ const RECIPES = [
   'counter',
   'job',
   'assign',
+  ...SERVICES,
 ];
 const KINDS = ['acquire', 'release', 'fenced-write', 'complete', 'skip', 'succeed', 'add', 'get'];
 /** For each recipe. In a shorter history, too few callers meet to reveal a mistake reliably. */
@@ -27,14 +32,15 @@ const TTL_MS = 5_000;
 /** Long enough for the leases of an application to expire, and for others to take over. */
 const OUTAGE_MS = 2 * TTL_MS;
 
-const recipeOf = ({ object }: Operation) => object.split('-')[0];
+const recipeOf = ({ object, service }: Operation) => service ?? object.split('-')[0];
 const countOf = (recipe: string, history: readonly Operation[]) =>
-  history.filter((operation) => recipeOf(operation) === recipe).length;
+  history.filter((operation) => recipeOf(operation) === recipe && KINDS.includes(operation.kind))
+    .length;
 
 /** A process of recipes-child.ts, with its history over all restarts. */
 class Application {
   process!: Running;
-  readonly #files: string[] = [];
+  readonly #files: HistoryFile[] = [];
 
   constructor(
     private readonly testbed: Testbed,
@@ -42,7 +48,10 @@ class Application {
     private readonly settings: Omit<Settings, 'file'>,
   ) {
     this.start();
-    testbed.cluster.onDestroy(() => this.process.kill());
+    testbed.cluster.onDestroy(async () => {
+      await this.process.kill();
+      for (const file of this.#files) file.close();
+    });
   }
 
   get name(): string {
@@ -51,8 +60,7 @@ class Application {
 
   start(): void {
     const file = join(this.folder, `${this.name}-${this.#files.length}.jsonl`);
-    writeFileSync(file, '');
-    this.#files.push(file);
+    this.#files.push(new HistoryFile(file));
     const program = [process.execPath, join(dirname(process.argv[1]!), 'recipes-child.js')];
     const settings = JSON.stringify({ ...this.settings, file });
     this.process = startLogged(join(this.folder, `${this.name}.log`), [...program, settings]);
@@ -60,17 +68,12 @@ class Application {
   }
 
   get history(): Operation[] {
-    const lines = this.#files.flatMap((file) =>
-      readFileSync(file, 'utf8').split('\n').slice(0, -1),
-    );
-    const records = lines.map((line) => JSON.parse(line) as Operation);
-    const latest = new Map(records.map((operation) => [operation.id, operation]));
-    return [...latest.values()].filter(({ kind }) => kind !== 'refused');
+    return this.#files.flatMap((file) => file.read());
   }
 
   /** Resolves when the application has used each recipe again. An empty history is always valid. */
   async progress(): Promise<void> {
-    const since = Number(process.hrtime.bigint() / 1000n);
+    const since = now();
     await eventually(() => {
       const used = this.history
         .filter((operation) => operation.call > since && operation.return)
@@ -82,22 +85,34 @@ class Application {
   }
 }
 
-/** Causes each fault once, or only the named ones. Rejects if the history is not linearizable. */
+/** Causes each fault once, or only the named ones. Rejects if a history is not linearizable. */
 export async function checkRecipes(only: string[] | undefined, parent: string): Promise<void> {
   const checker = await buildGo('recipes');
-  const folder = mkdtempSync(join(parent, 'recipes-'));
-  const options = { bootstrap: 'join', members: 3, delayMs: randomInt(4), folder } as const;
-  const applications = await Testbed.run(options, (testbed) => exercise(testbed, only, folder));
-  const history = applications.flatMap((application) => application.history);
-  const file = join(folder, 'history.json');
-  writeFileSync(file, JSON.stringify(history));
-  await run(checker, [file]);
-  const missing = KINDS.filter((kind) => !history.some((operation) => operation.kind === kind));
-  assert.deepEqual(missing, [], 'the history lacks these operations, so it proves too little');
-  const counts = RECIPES.map((recipe) => `${recipe} ${countOf(recipe, history)}`);
-  console.log(`${history.length} operations are linearizable: ${counts.join(', ')}`);
+  const root = mkdtempSync(join(parent, 'recipes-'));
+  const plans: [Bootstrap, string[] | undefined][] = [
+    ['join', only?.filter((name) => !STATIC_ACTIONS.includes(name))],
+    ['static', (only ?? STATIC_ACTIONS).filter((name) => STATIC_ACTIONS.includes(name))],
+  ];
+  for (const [bootstrap, names] of plans) {
+    if (names?.length === 0) continue;
+    const folder = join(root, bootstrap);
+    mkdirSync(folder);
+    const options = { bootstrap, members: 3, delayMs: randomInt(4), folder };
+    const { history, problems } = await Testbed.run(options, (testbed) =>
+      exercise(testbed, names, folder),
+    );
+    const file = join(folder, 'history.json');
+    writeFileSync(file, JSON.stringify(history));
+    await run(checker, [file]).catch(({ message }: Error) => problems.push(message));
+    assert.ok(problems.length === 0, problems.join('\n'));
+    const missing = KINDS.filter((kind) => !history.some((operation) => operation.kind === kind));
+    assert.deepEqual(missing, [], 'the history lacks these operations, so it proves too little');
+    const counts = RECIPES.map((recipe) => `${recipe} ${countOf(recipe, history)}`);
+    console.log(`${history.length} operations are linearizable: ${counts.join(', ')}`);
+  }
 }
 
+/** Returns the history, and the problems that showed without the model. */
 async function exercise(testbed: Testbed, only: string[] | undefined, folder: string) {
   const endpoints: string[] = [];
   for (const { clientPort } of testbed.cluster.members) {
@@ -105,27 +120,33 @@ async function exercise(testbed: Testbed, only: string[] | undefined, folder: st
     await testbed.network.open(port, clientPort);
     endpoints.push(`127.0.0.1:${port}`);
   }
+  const holdFile = join(folder, 'hold');
+  writeFileSync(holdFile, '');
   const applications = Array.from({ length: APPLICATIONS }, (_, index) => {
     const rotated = [...endpoints.slice(index), ...endpoints.slice(0, index)];
-    const settings = { endpoints: rotated, index, ttlMs: TTL_MS, blockMs: OUTAGE_MS };
+    const settings = { endpoints: rotated, holdFile, index, ttlMs: TTL_MS, blockMs: OUTAGE_MS };
     return new Application(testbed, folder, settings);
   });
+  const history = () => applications.flatMap((application) => application.history);
   const progress = () => Promise.all(applications.map((application) => application.progress()));
-  const faults = { ...testbed.faults, ...faultsOf(applications, testbed) };
+  const operator = new Operator(testbed, { holdFile, noticeMs: OUTAGE_MS, history, progress });
+  const faults = { ...testbed.faults, ...faultsOf(applications, testbed), ...operator.actions };
   const names = Object.keys(faults);
-  await progress();
-  for (const name of only ?? shuffled(names)) {
-    console.log(`  ${name}`);
-    const cause = faults[name] ?? assert.fail(`the faults are: ${names.join(', ')}`);
-    await cause();
-    await testbed.recovered();
+  for (const name of only ?? []) assert.ok(faults[name], `the faults are: ${names.join(', ')}`);
+  try {
     await progress();
+    for (const name of only ?? shuffled(names.filter((one) => !STATIC_ACTIONS.includes(one)))) {
+      console.log(`  ${name}`);
+      await faults[name]!();
+      await testbed.recovered();
+      await progress();
+    }
+    while (RECIPES.some((recipe) => countOf(recipe, history()) < MIN_OPERATIONS)) await progress();
+  } catch (error) {
+    // The history can show the cause.
+    operator.problems.push(String(error));
   }
-  for (;;) {
-    const history = applications.flatMap((application) => application.history);
-    if (RECIPES.every((recipe) => countOf(recipe, history) >= MIN_OPERATIONS)) return applications;
-    await progress();
-  }
+  return { history: operator.addTo(history()), problems: operator.problems };
 }
 
 function faultsOf(applications: readonly Application[], testbed: Testbed): Faults {

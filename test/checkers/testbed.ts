@@ -62,7 +62,7 @@ export class Testbed {
     const cluster = await Cluster.prepare({ program, members, bootstrap, argsOf });
     const testbed = new Testbed(cluster, new Network(delayMs), relays);
     try {
-      await testbed.#start(cluster.members);
+      await testbed.start(cluster.members);
       await testbed.recovered();
       return await use(testbed);
     } finally {
@@ -107,12 +107,16 @@ export class Testbed {
   }
 
   async restart(members: readonly MemberProcess[], signal: NodeJS.Signals): Promise<void> {
+    await this.stop(members, signal);
+    await sleep(randomInt(electionTimeoutMs));
+    await this.start(members);
+  }
+
+  async stop(members: readonly MemberProcess[], signal: NodeJS.Signals): Promise<void> {
     for (const { isRunning, name } of members) assert.ok(isRunning, `${name} has ended by itself`);
     await Promise.all(members.map((member) => member.signal(signal)));
     // Followers begin an election early if the leader's port refuses connections.
     this.network.close(members.map(({ name }) => this.relays.get(name)!.port));
-    await sleep(randomInt(electionTimeoutMs));
-    await this.#start(members);
   }
 
   async pause(member: MemberProcess): Promise<void> {
@@ -126,12 +130,12 @@ export class Testbed {
     return this.network.cutOff(member, OUTAGE_MS);
   }
 
-  async #start(members: readonly MemberProcess[]): Promise<void> {
+  async start(members: readonly MemberProcess[], extraArgs?: readonly string[]): Promise<void> {
     for (const member of members) {
       const { port, target } = this.relays.get(member.name)!;
       this.network.hosts.add(member);
       await this.network.open(port, target, member);
-      member.start();
+      member.start(extraArgs);
     }
   }
 }
