@@ -64,7 +64,7 @@
 # Number of voting members. It must be an odd number. Any additional members are learners. A new cluster needs this many replicas. An existing cluster adopts a new value when all its members are configured with it.
 # voters: 3
 
-# Bootstrap a new cluster if no replica belongs to a cluster. Turn this option off after the first start, so that a lost cluster is not replaced by an empty one.
+# Bootstrap a new cluster if there is none to join. Turn this option off after the first start, so that a lost cluster is not replaced by an empty one.
 # allow-bootstrap: true
 
 # IDs of clusters that are permanently lost. A replica that has seen a cluster refuses to bootstrap a new one until the old cluster is listed here. You need to set this option on only one replica, and you can safely leave it set.

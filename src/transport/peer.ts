@@ -29,10 +29,12 @@ import {
 import type { PeerMeter } from './peer-meters.js';
 import { PeerStream } from './stream.js';
 
+const MAX_REDIAL_MS = 1_000;
 /** The backoff between connection attempts. It doubles with each failure. */
-const BACKOFF = { firstMs: 50, maxMs: 1_000 };
-/** The backoff for a closed port on this machine, where an attempt costs almost nothing. */
-const LOOPBACK_BACKOFF = { firstMs: 50, maxMs: 100 };
+const BACKOFF = { firstMs: 50, maxMs: MAX_REDIAL_MS };
+/** The longest backoff for a closed port on this machine, where an attempt costs almost nothing. */
+const LOOPBACK_REDIAL_MS = 100;
+const LOOPBACK_BACKOFF = { ...BACKOFF, maxMs: LOOPBACK_REDIAL_MS };
 /**
  * How long connection attempts may fail before a warning is logged. The first failures are not
  * reported because the peer may just be restarting.
@@ -52,8 +54,8 @@ const RESTART_MS = 60_000;
  */
 export function calledWithinMs(listenUrls: readonly string[], electionTimeoutMs: number): number {
   if (listenUrls.every((url) => url.endsWith(':0'))) return 0;
-  if (listenUrls.every(isLoopbackUrl)) return 3 * LOOPBACK_BACKOFF.maxMs;
-  return 2 * Math.max(BACKOFF.maxMs, electionTimeoutMs);
+  if (listenUrls.every(isLoopbackUrl)) return 3 * LOOPBACK_REDIAL_MS;
+  return 2 * Math.max(MAX_REDIAL_MS, electionTimeoutMs);
 }
 
 function isLoopbackUrl(url: string): boolean {

@@ -141,7 +141,7 @@ export const selfManagement = {
     kind: boolean,
     defaultText: 'true',
     help:
-      'Bootstrap a new cluster if no replica belongs to a cluster. Turn this option off after ' +
+      'Bootstrap a new cluster if there is none to join. Turn this option off after ' +
       'the first start, so that a lost cluster is not replaced by an empty one.',
   },
   lostCluster: {

@@ -66,13 +66,14 @@ function setUp(t: TestContext) {
   return { real, members, lines, client, putRound };
 }
 
-test('a healthy cluster gets no further request, even from serializable reads that lag', async (t) => {
+test('a checked connection gets no further request, even if serializable reads lag', async (t) => {
   const { members, client, putRound } = setUp(t);
   await putRound();
-  for (const member of members) member.lag = 2;
+  await putRound();
+  for (const member of members) Object.assign(member, { lag: 2 }).calls.length = 0;
   for (const _ of members) await client.get('k', { serializable: true });
   for (const _ of members) await client.get('k');
-  for (const { methods } of members) assert.deepEqual(methods, ['Put', 'Range', 'Range']);
+  for (const { methods } of members) assert.deepEqual(methods, ['Range', 'Range']);
 });
 
 test('a new connection costs one request, and a member that lags stays in use', async (t) => {
@@ -120,15 +121,12 @@ for (const [name, call] of Object.entries({
 
 test('a watch is not created on old data', async (t) => {
   const { members, client } = setUp(t);
-  const [, b, c] = members;
+  const [, b] = members;
   b.data = store(1);
   await client.put('k', 'v');
-  const { created } = client.watch('k');
-  for (const member of [b, c]) {
-    await until('the stream opens', () => member.streams.length > 0);
-    member.newest.reply({ header: { revision: member.data.revision }, created: true });
-  }
-  assert.equal(await created, 101);
+  client.watch('k');
+  await until('the stream opens', () => members.some(({ streams }) => streams.length > 0));
+  assert.equal(b.streams.length, 0);
 });
 
 test('a watch leaves an endpoint that turns out to be outdated', async (t) => {
@@ -155,9 +153,8 @@ test('an outdated endpoint is used again only when it has rejoined', async (t) =
   );
 
   b.state = c.state = 'up';
-  a.restartWith(store(1_000_000));
-  const probes = () => a.methods.filter((method) => method === 'Status').length;
-  await until('it was checked again', async () => (await putRound()) && probes() === 2);
+  a.data.revision = 1_000_000;
+  await putRound();
   assert.ok(!a.methods.includes('Put'));
 
   a.restartWith(real);

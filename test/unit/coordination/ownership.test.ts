@@ -26,10 +26,9 @@ const RECIPES: Record<string, [(c: Coordinator, work: Work) => unknown, number]>
   election: [(c, work) => c.lead('x', work), 1],
 };
 
-const SERVICES = {
-  Lock: (client: ClusterClient, lease: bigint) =>
-    client.call(LockService.Lock, { name: 'x', lease }, PATIENT),
-  Campaign: (client: ClusterClient, lease: bigint) =>
+const SERVICES: Record<string, (client: ClusterClient, lease: bigint) => Promise<unknown>> = {
+  Lock: (client, lease) => client.call(LockService.Lock, { name: 'x', lease }, PATIENT),
+  Campaign: (client, lease) =>
     client.call(ElectionService.Campaign, { name: 'x', lease, value: Buffer.from('v') }, PATIENT),
 };
 
