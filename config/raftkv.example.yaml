@@ -113,6 +113,9 @@
 # Path to the certificate revocation list for client certificates (PEM or DER).
 # client-crl-file: ''
 
+# Allowed common names. A client certificate must have one of them.
+# client-cert-allowed-cn: ''
+
 # Allowed host names. A client certificate must match at least one of them.
 # client-cert-allowed-hostname: ''
 
@@ -289,7 +292,7 @@
 # ---- Logging ----
 
 # Minimum level of log messages. "debug" logs every message between members.
-# log-level: info
+log-level: info
 
 # Format of the log. "console" writes one readable line per event. Default: console on a terminal, and json otherwise.
 # log-format:

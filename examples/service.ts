@@ -43,7 +43,7 @@ void signalled.then(async () => {
 try {
   const node = await startNode({
     dataDir: DATA_DIR,
-    temporary: TEMPORARY === 'true',
+    temporary: TEMPORARY === 'true' && 'example-service',
     cluster: { discover: PEERS.split(','), secret: PEER_SECRET, zone: ZONE },
     ...(PEER_URL && { listenPeerUrls: [PEER_URL] }),
     logger: app.log.child({ part: 'raftkv' }),

@@ -72,7 +72,11 @@ const STATUSES: Readonly<
   ),
   KV_AUTH_VERIFY_ONLY: unknown('auth: token signing attempted with verify-only key'),
   KV_AUTH_OLD_REVISION: invalidArgument(EtcdError.oldAuthRevision),
-  KV_NO_SPACE: { code: Status.RESOURCE_EXHAUSTED, message: EtcdError.noSpace },
+  KV_NO_SPACE: {
+    code: Status.RESOURCE_EXHAUSTED,
+    message: EtcdError.noSpace,
+    detail: ProtocolText.notApplied,
+  },
   KV_REPLY_TOO_LARGE: { code: Status.RESOURCE_EXHAUSTED, message: ProtocolText.replyTooLarge },
   KV_CORRUPT: etcd(Status.DATA_LOSS, 'corrupt cluster'),
   KV_RESTORING: unavailable(ProtocolText.restoring),

@@ -5,12 +5,14 @@ import {
   CLIENT_PORT_HINT,
   ClientError,
   type ClientErrorCode,
+  hasReason,
   NOT_GRPC,
   SILENT_HINT,
 } from '../client/errors.js';
-import type { Answer, CallOptions } from '../client/types.js';
+import type { Answer, CallOptions, Login } from '../client/types.js';
 import { asError, RaftkvError } from '../lib/errors.js';
 import { describeFileError } from '../lib/files.js';
+import { AuthService } from '../rpc/generated/etcdserverpb.js';
 import type { Input } from '../rpc/message.js';
 import type { Method } from '../rpc/service.js';
 import { EtcdError, ProtocolText } from '../rpc/status.js';
@@ -84,7 +86,22 @@ async function createClient(globals: Globals): Promise<ClusterClient> {
     const { createTlsSource } = await import('../client/tls-options.js');
     await createTlsSource(tls, (option) => `--${option === 'ca' ? 'cacert' : option}`).current();
   }
-  return new RemoteClient({ endpoints, tls, auth, dialTimeoutMs, commandTimeoutMs });
+  const login = auth && 'password' in auth ? await chooseLogin(globals, auth) : auth;
+  return new RemoteClient({ endpoints, tls, auth: login, dialTimeoutMs, commandTimeoutMs });
+}
+
+/**
+ * White space around a password is not part of it, unless the password works only with it. Other
+ * clients can set such a password.
+ */
+async function chooseLogin(globals: Globals, given: Login): Promise<Login> {
+  const password = given.password.trim();
+  if (password === given.password) return given;
+  const request = { name: given.username, password };
+  return send({ ...globals, auth: undefined }, AuthService.Authenticate, request).then(
+    () => ({ ...given, password }),
+    (thrown: unknown) => (hasReason(thrown, 'AUTH_FAILED') ? given : { ...given, password }),
+  );
 }
 
 /** Returns the options for a client that uses only this endpoint. */

@@ -174,7 +174,7 @@ export function requirePrefix(
   if (!prefix || key !== '') return;
   throw badArguments(
     'the prefix is empty, so it would match all keys; ' +
-      `if you mean that, use ${command} --from-key "" (see CHANGELOG.md, 1.0.0-rc.6)`,
+      `if you mean that, use ${command} --from-key ""`,
   );
 }
 

@@ -70,6 +70,7 @@ function newScreen(argv: readonly string[] = []) {
   return yargs(argv)
     .scriptName('raftkv')
     .version(false)
+    .locale('en')
     .help(false)
     .parserConfiguration({ 'camel-case-expansion': false })
     .wrap(screenWidth());

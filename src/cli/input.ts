@@ -20,31 +20,28 @@ export async function confirm(action: string, otherwise: string): Promise<void> 
 }
 
 /**
- * Reads the password of `user` from the next line of stdin. If stdin is a terminal, this function
+ * Reads a password from the next line of stdin. If stdin is a terminal, this function
  * shows the prompt and hides what the user types.
  */
-async function readPassword(user: string, prompt: string): Promise<string> {
+async function readPassword(prompt: string): Promise<string> {
   const { isTTY } = process.stdin;
   if (isTTY) process.stderr.write(printable(prompt));
   const silent = new Writable({ write: (_chunk, _encoding, done) => done() });
   for await (const line of linesOfStdin({ echo: silent })) {
     if (isTTY) note('');
-    return isTTY ? line : passwordInFile(user, line);
+    return line;
   }
   throw badArguments('expected a password on stdin');
 }
 
-/** The file of root can be --initial-root-password-file, which the member trims. */
-function passwordInFile(user: string, text: string): string {
-  return user === 'root' ? text.trim() : text.replace(/\r?\n$/, '');
-}
-
-/** Reads a new password. If stdin is a terminal, the user must type the password twice. */
+/**
+ * Reads a new password, without the white space around it. If stdin is a terminal, the user must
+ * type the password twice.
+ */
 export async function readNewPassword(user: string): Promise<string> {
-  const first = await readPassword(user, `Password of ${user}: `);
-  if (!process.stdin.isTTY) return first;
-  const second = await readPassword(user, `Type password of ${user} again for confirmation: `);
-  if (first === second) return first;
+  const first = await readPassword(`Password of ${user}: `);
+  const again = `Type password of ${user} again for confirmation: `;
+  if (!process.stdin.isTTY || first === (await readPassword(again))) return first.trim();
   throw badArguments('given passwords are different');
 }
 
@@ -56,10 +53,10 @@ export async function readLogin(user: string, password: string): Promise<Login |
   if (user === '') return undefined;
   if (password !== '') {
     // The password may be the content of a file, as in the Helm chart.
-    return { username: user, password: passwordInFile(user, decodeText(Buffer.from(password))) };
+    return { username: user, password: decodeText(Buffer.from(password)).replace(/\r?\n$/, '') };
   }
   const { name, password: given } = splitUser(user);
-  return { username: name, password: given ?? (await readPassword(name, 'Password: ')) };
+  return { username: name, password: given ?? (await readPassword('Password: ')) };
 }
 
 /** Parses `name` or `name:password`. */

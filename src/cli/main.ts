@@ -7,7 +7,7 @@ import { commandError, ExitCode, Failure } from './failure.js';
 import { toggle } from './flags.js';
 import { acceptedFlags, readGlobals } from './globals.js';
 import { ignorePipeErrors, note } from './output.js';
-import { parseCommandLine } from './parse.js';
+import { mergeFlags, parseCommandLine } from './parse.js';
 import { hidePasswords } from './process-title.js';
 
 /** Runs `raftkv` with these arguments, and sets the exit code. */
@@ -55,7 +55,7 @@ async function run(argv: readonly string[]): Promise<number | void> {
     server: hasServerFlags ? await import('../config/flags.js') : undefined,
   });
   if (after.given.has('help')) return showHelp([command.name]);
-  const given = new Map([...before.given, ...after.given]);
+  const given = mergeFlags([...before.given, ...after.given]);
   checkCommandLine(command, { args: after.args, given });
   const { embeddedDir, line } = await selectEmbedded(command, { ...after, given });
   const globals = await readGlobals(given, hasServerFlags, embeddedDir);

@@ -20,9 +20,7 @@ export interface Syntax {
 }
 
 export interface CommandLine {
-  /**
-   * The texts of the flags that were given, by name. If a flag is repeated, the last value wins.
-   */
+  /** The texts of the flags that were given, by name. */
   readonly given: ReadonlyMap<string, string>;
   readonly args: readonly string[];
   /** The arguments after `--`, or null if there is no `--`. They are also included in `args`. */
@@ -38,7 +36,6 @@ const LIKE_ETCD = {
   'parse-positional-numbers': false,
   // The word after a flag is its value, even in `--password -x`.
   'nargs-eats-options': true,
-  'duplicate-arguments-array': false,
   // yargs must not derive additional names for a flag. For example, `--no-password` is a separate
   // flag, not the negation of `--password`.
   'boolean-negation': false,
@@ -50,20 +47,20 @@ const LIKE_ETCD = {
 };
 
 /**
- * Without these flags, a member would silently keep its data elsewhere, or leave it unprotected.
- * Other flags of the server may be empty, as they often are in scripts that were written for etcd.
+ * The values of these flags add up if they are repeated. For all others, the last one counts. That
+ * includes the lists of URLs and names that etcd's server has, because it treats them so.
  */
-const NEVER_EMPTY_SERVER_FLAGS = [
-  'config-file',
-  'data-dir',
-  'tls-dir',
-  'peer-secret-file',
-  'initial-root-password-file',
-  'audit-log',
-  'backup-dir',
-  'backup-key-file',
-  'restore-from',
-];
+const ADDING_UP = ['endpoints', 'feature-gates', 'join', 'lost-cluster', 'clients'];
+
+/** Combines repeated flags, so that each name has one text. */
+export function mergeFlags(flags: ServerFlags.FlagTexts): Map<string, string> {
+  const merged = new Map<string, string>();
+  for (const [name, text] of flags) {
+    const earlier = ADDING_UP.includes(name) && merged.get(name);
+    merged.set(name, earlier ? `${earlier},${text}` : text);
+  }
+  return merged;
+}
 
 /** The message for a flag whose value is empty, as from an unset variable. */
 export function describeEmptyFlag(name: string): string {
@@ -92,12 +89,13 @@ export function parseCommandLine(words: readonly string[], syntax: Syntax): Comm
   if (error !== null) throw new ConfigError(`flag needs an argument: ${words.at(-1)}`);
 
   const { _: args, '--': dashed, ...values } = argv;
-  const given = Object.entries(values).map(([name, text]) => [name, String(text)] as const);
+  const texts = Object.entries(values).flatMap(([name, all]) =>
+    [all].flat().map((text) => [name, String(text)] as const),
+  );
+  const given = [...mergeFlags(texts)];
   const serverFlags = given.filter(([name]) => server?.isBooleanFlag(name) !== undefined);
   for (const [name, text] of serverFlags) {
-    if (text === '' && NEVER_EMPTY_SERVER_FLAGS.includes(name)) {
-      throw new ConfigError(describeEmptyFlag(name));
-    }
+    if (text === '' && server?.isNeverEmpty(name)) throw new ConfigError(describeEmptyFlag(name));
   }
   return {
     given: new Map(given.filter((flag) => !serverFlags.includes(flag))),

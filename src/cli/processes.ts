@@ -49,3 +49,6 @@ export async function requireFreePort(host: string, port: number): Promise<void>
   await once(server, 'listening');
   await once(server.close(), 'close');
 }
+
+/** The exit code of a member whose data directory is unusable. A restart does not help. */
+export const UNUSABLE_DATA = 3;

@@ -26,7 +26,7 @@ import { releaseOutputFilesAtExit, startExitWatchdog } from './exit.js';
 import { limitYoungGeneration, tuneGarbageCollector, tuneMalloc } from './memory-tuning.js';
 import { ignorePipeErrors, note, writeOut } from './output.js';
 import { parseCommandLine } from './parse.js';
-import { onSignals, STOP_WITH_STDIN } from './processes.js';
+import { onSignals, STOP_WITH_STDIN, UNUSABLE_DATA } from './processes.js';
 import { systemdNotifier } from './systemd.js';
 
 /** Exit codes of `raftkv server`. */
@@ -34,8 +34,6 @@ const OK = 0;
 const FAILED = 1;
 const BAD_ARGUMENTS = 2;
 const CONFIGURATION_CODES = new Set(['CONFIG_INVALID', 'TLS_BAD_FILE', 'AUDIT_BAD_FILE']);
-/** The exit code for an unusable data directory. A restart does not help; an operator must act. */
-const UNUSABLE_DATA = 3;
 const UNUSABLE_DATA_CODES = new Set([
   'MEMBER_INCONSISTENT',
   'RAFT_DIVERGED',

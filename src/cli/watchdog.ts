@@ -28,8 +28,11 @@ export class Watchdog {
 
   private constructor(private readonly graceMs: number) {
     const paths = { RUNTIME: process.execPath, ENDER: join(import.meta.dirname, 'end-command.js') };
+    // Node.js can need these two to start. Other variables can change what a shell does: with
+    // TMOUT, `read` gives up.
+    const { LD_LIBRARY_PATH, NODE_OPTIONS } = process.env;
     this.#child = spawn('/bin/sh', ['-c', SCRIPT], {
-      env: { ...process.env, ...paths },
+      env: { LD_LIBRARY_PATH, NODE_OPTIONS, ...paths },
       stdio: ['pipe', 'ignore', 'ignore'],
       // In a session of its own, it receives neither Ctrl-C nor a signal for our process group.
       detached: true,

@@ -6,7 +6,7 @@ export class ChannelError extends Error {
   constructor(
     readonly status: number,
     message: string,
-    detail?: string,
+    readonly detail?: string,
   ) {
     super(detail && message === ProtocolText.replyTooLarge ? `${message}: ${detail}` : message);
   }

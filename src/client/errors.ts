@@ -15,7 +15,7 @@ import { type ClientErrorReason, findReason } from './reasons.js';
  * | CLIENT_UNREACHABLE  | no endpoint could be connected to                | no                |
  * | CLIENT_UNAVAILABLE  | the member cannot serve, or the connection broke | see maybeApplied  |
  * | CLIENT_TIMEOUT      | no answer within the time allowed                | see maybeApplied  |
- * | CLIENT_REJECTED     | the server refused the request                   | no                |
+ * | CLIENT_REJECTED     | the server refused the request                   | see maybeApplied  |
  * | CLIENT_FAILED       | the server or the connection failed otherwise    | see maybeApplied  |
  * | CLIENT_COMPACTED    | the history that a watch needs was compacted     | no                |
  * | CLIENT_ABORTED      | the signal fired, or the client was closed       | see maybeApplied  |
@@ -246,7 +246,9 @@ export function toClientError(thrown: unknown, endpoint: string, isWrite = false
       ? `this port does not serve ${service}; is it a peer port? ${CLIENT_PORT_HINT}`
       : text;
     const retryable = text === EtcdError.tooManyRequests;
-    return new ClientError(code, message, { endpoint, status, retryable });
+    const maybeApplied =
+      isWrite && text === EtcdError.noSpace && thrown.detail !== ProtocolText.notApplied;
+    return new ClientError(code, message, { endpoint, status, retryable, maybeApplied });
   }
   const maybeApplied = isWrite && !NOT_APPLIED.some((start) => text.startsWith(start));
   const retryable = !maybeApplied && code !== 'CLIENT_FAILED';

@@ -57,10 +57,6 @@ export async function gatherOptions(
   const file = path === undefined ? null : (await import('./file.js')).readConfigFile(path);
   const given = new Map([...(file?.given ?? []), ...environment.given, ...flags]);
   given.delete('config-file');
-  // Other empty variables count as not set. This one must not, or the member would start alone.
-  if (variables['RAFTKV_JOIN'] === '' && !given.has('join')) {
-    given.set('join', { place: 'RAFTKV_JOIN', text: '' });
-  }
   const warnings = [...(file?.warnings ?? []), ...environment.warnings, ...readFeatureGates(given)];
   checkDiscoveryFlags(given);
   warnings.push(...removeUnsupported(given));
@@ -128,7 +124,7 @@ function resolve(
   const secured = withTlsDefaults(values, isGiven);
   const completed = isReplica ? withReplicaDefaults(secured, isGiven, names) : secured;
   const resolved = resolveConfig(completed, names, stderrIsTerminal);
-  const refusal = isReplica ? null : bootstrapRefusal(values, find('join')?.place, names);
+  const refusal = isReplica ? null : bootstrapRefusal(values, names);
   const config = refusal ? { ...resolved, bootstrap: refusal } : resolved;
   const ignored = selfManagementWarnings(isReplica, values, names);
   return { config, warnings: [...configWarnings(config, names), ...ignored] };

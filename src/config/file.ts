@@ -1,5 +1,6 @@
-import { isAlias, isMap, LineCounter, type Node, type Pair, parseDocument } from 'yaml';
+import { isAlias, isMap, type Node, type Pair } from 'yaml';
 import { decodeText } from '../lib/decode-text.js';
+import { parseYaml } from '../lib/yaml.js';
 import { readCredential } from './credentials.js';
 import { ConfigError } from './errors.js';
 import { type GatheredOptions, isBooleanFlag } from './flags.js';
@@ -17,22 +18,6 @@ const SECTIONS: Readonly<Record<string, (key: string) => string>> = {
     `peer-${key.replace(/^peer-/, '').replace(/^allowed-/, 'cert-allowed-')}`,
 };
 
-/**
- * An unknown or repeated key is an error if it contains one of these words, because such a mistake
- * could expose or lose data. An unknown key that looks like a misspelled option is an error too.
- *
- * In all other cases, raftkv logs a warning and behaves like etcd: it ignores an unknown key, and
- * uses the last value of a repeated key.
- */
-const SAFETY_WORDS = new RegExp(
-  [
-    'allow|audit|auth|ca-file|cert|cipher|cors|crl|key|listen|passw|secret|secur|ssl|tls|whitelist',
-    'backup|cluster|corrupt|dir|discovery|join|name|peer|restore|retention',
-    '<<', // YAML's merge key, which can insert any other key
-  ].join('|'),
-  'i',
-);
-
 const NANOSECONDS_PER_MS = 1e6;
 
 /** One key of the file, either at the top level or inside a section. */
@@ -41,8 +26,6 @@ interface Entry {
   readonly value: unknown;
   /** The file, the line and the key. */
   readonly place: string;
-  /** The key as it is written in the file, prefixed with its section name, if any. */
-  readonly key: string;
 }
 
 /**
@@ -53,18 +36,7 @@ interface Entry {
 export function readConfigFile(path: string): GatheredOptions {
   const given = new Map<string, Given>();
   const warnings: string[] = [];
-  const warnUnlessUnsafe = (problem: string, words: string): void => {
-    if (SAFETY_WORDS.test(words)) throw new ConfigError(problem);
-    warnings.push(problem);
-  };
-  for (const { flag, value, place, key } of readEntries(path)) {
-    if (value !== '' && isBooleanFlag(flag) === undefined) {
-      const advice = didYouMean(flag, optionFlags);
-      if (advice !== '') throw new ConfigError(`${place}: unknown key${advice}`);
-      const innerKeys = typeof value === 'object' ? JSON.stringify(value) : '';
-      warnUnlessUnsafe(`${place}: unknown key`, key + innerKeys);
-      continue;
-    }
+  for (const { flag, value, place } of readEntries(path)) {
     const text = asText(flag, value, place);
     if (text === '') continue;
     // etcd interprets a duration without a unit as nanoseconds.
@@ -73,50 +45,44 @@ export function readConfigFile(path: string): GatheredOptions {
       // A number that is no whole number of milliseconds was meant in another unit.
       if (Number(text) % NANOSECONDS_PER_MS !== 0) {
         throw new ConfigError(
-          `${place} ${text} has no unit; add one, such as ${text}s or ${text}ms ` +
-            '(see CHANGELOG.md, 1.0.0-rc.6)',
+          `${place} ${text} has no unit; add one, such as ${text}s or ${text}ms`,
         );
       }
       warnings.push(`${place} ${text} is read as nanoseconds, as in etcd; add a unit, such as 10s`);
     }
-    const option = { place, text: isNanoseconds ? `${text}ns` : text };
     const earlier = given.get(currentName(flag));
-    if (earlier !== undefined && earlier.text !== option.text) {
-      warnUnlessUnsafe(`${place} contradicts ${earlier.place}; remove one of them`, key);
-    }
-    given.set(currentName(flag), option);
+    if (earlier) throw new ConfigError(`${place} repeats ${earlier.place}; remove one of them`);
+    given.set(currentName(flag), { place, text: isNanoseconds ? `${text}ns` : text });
+  }
+  // A file that a full disk or a failed template has left empty would start a new, open cluster.
+  if (given.size === 0) {
+    throw new ConfigError(`config file ${path} sets no option; fill it in, or do not name a file`);
   }
   return { given, warnings };
 }
 
 /** Reads all keys of the file. As in etcd, keys are case-insensitive. @throws ConfigError */
 function readEntries(path: string): Entry[] {
-  const lines = new LineCounter();
-  // The failsafe schema parses all values as strings, so a value such as 0123 stays as written.
-  const document = parseDocument(decodeText(readCredential(path, `config file ${path}`)), {
-    lineCounter: lines,
-    prettyErrors: false,
-    schema: 'failsafe',
-    uniqueKeys: false,
-  });
-  const at = (offset = 0): string => `${path}:${lines.linePos(offset).line}`;
-  const [problem] = document.errors;
-  if (problem) {
-    throw new ConfigError(`${at(problem.pos[0])}: invalid YAML or JSON: ${problem.message}`);
-  }
+  const text = decodeText(readCredential(path, `config file ${path}`));
+  const { document, problem, placeOf, invisibleAt } = parseYaml(text, path);
+  if (problem) throw new ConfigError(problem);
   if (document.contents === null) return [];
   if (!isMap(document.contents)) {
-    throw new ConfigError(`${path}: expected a map with lines such as "name: n1"`);
+    const [start] = document.contents.range;
+    throw new ConfigError(
+      `${placeOf(start)}: expected a map with lines such as "name: n1"${invisibleAt(start)}`,
+    );
   }
-  const toEntry = ({ key, value }: Pair<Node, Node | null>, section = ''): Entry => {
+  const toEntry = ({ key, value: node }: Pair<Node, Node | null>, section = ''): Entry => {
     const name = String(key.toJS(document));
-    const fullKey = section === '' ? name : `${section}: ${name}`;
-    return {
-      flag: SECTIONS[section]?.(name.toLowerCase()) ?? name.toLowerCase(),
-      value: value?.toJS(document) ?? '',
-      place: `${at(key.range?.[0])}: ${fullKey}`,
-      key: fullKey,
-    };
+    const flag = SECTIONS[section]?.(name.toLowerCase()) ?? name.toLowerCase();
+    const value: unknown = node?.toJS(document) ?? '';
+    const place = `${placeOf(key.range?.[0])}: ${section && `${section}: `}${name}`;
+    if (value === '' || isBooleanFlag(flag) !== undefined || Object.hasOwn(SECTIONS, flag)) {
+      return { flag, value, place };
+    }
+    const advice = invisibleAt(key.range?.[0]) || didYouMean(flag, optionFlags);
+    throw new ConfigError(`${place}: unknown key${advice || '; config/README.md lists the keys'}`);
   };
   return (document.contents.items as Pair<Node, Node | null>[]).flatMap((pair) => {
     const entry = toEntry(pair);

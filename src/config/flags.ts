@@ -28,6 +28,10 @@ export function isBooleanFlag(name: string): boolean | undefined {
   return option === undefined ? isUnsupportedBoolean(name) : option.kind === boolean;
 }
 
+export function isNeverEmpty(name: string): boolean {
+  return name === 'config-file' || findOption(name)?.kind.isNeverEmpty === true;
+}
+
 /** The ETCD_* variables whose values are in use. */
 export function etcdVariables({ given }: GatheredOptions): string[] {
   const places = new Set([...given.values()].map(({ place }) => place));

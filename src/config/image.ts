@@ -65,8 +65,7 @@ function closedPeerPort(): ConfigError {
   return new ConfigError(
     'other members must reach this member, but the image does not open a peer port that ' +
       'anybody could use to read and change all data; set --peer-secret-file or --tls-dir on ' +
-      `all members, or, in a private network, --listen-peer-urls http://0.0.0.0:${PEER_PORT} ` +
-      '(see CHANGELOG.md, 1.0.0-rc.6)',
+      `all members, or, in a private network, --listen-peer-urls http://0.0.0.0:${PEER_PORT}`,
   );
 }
 

@@ -50,6 +50,11 @@ export interface Kind<T> {
   /** Describes the expected value in the help, such as `path`. Choices are separated by `|`. */
   readonly label: string;
   /**
+   * Set if the value names a file, a folder or a peer. Such a flag is never empty, because an unset
+   * variable in a script would silently move the data or turn a protection off.
+   */
+  readonly isNeverEmpty?: true;
+  /**
    * @param option the name of the option, for error messages
    * @throws ConfigError
    */
@@ -85,7 +90,7 @@ function inRange(value: number | null, least: number, most: number) {
 
 export const text: Kind<string> = { label: 'text', parse: (given) => given };
 
-export const path: Kind<string> = { label: 'path', parse: checkPath };
+export const path: Kind<string> = { label: 'path', isNeverEmpty: true, parse: checkPath };
 
 /** An empty text means no file. */
 export const file: Kind<string | null> = {
@@ -96,6 +101,7 @@ export const file: Kind<string | null> = {
 /** A path or an `s3://` URL. An empty string means that no location is set. */
 export const backupLocation: Kind<string | null> = {
   label: 'path|URL',
+  isNeverEmpty: true,
   parse(given, name) {
     if (!given.includes('://')) return file.parse(given, name);
     if (/\s$/.test(given)) {
@@ -219,6 +225,7 @@ export const optionalUrls: Kind<readonly HostPort[]> = {
  */
 export const initialCluster: Kind<readonly InitialMember[] | ConfigError> = {
   label: 'name=URL,name=URL,...',
+  isNeverEmpty: true,
   parse: (given, name) => valueOrConfigError(() => parseInitialCluster(given, name)),
 };
 
@@ -227,8 +234,12 @@ export const list: Kind<readonly string[]> = {
   parse: (given, name) => (given === '' ? [] : splitList(given, name)),
 };
 
+/** Addresses or names of other machines. */
+export const hosts: Kind<readonly string[]> = { ...list, isNeverEmpty: true };
+
 export const paths: Kind<readonly string[]> = {
   ...list,
+  isNeverEmpty: true,
   parse: (given, name) => list.parse(given, name).map((entry) => checkPath(entry, name)),
 };
 

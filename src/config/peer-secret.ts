@@ -10,15 +10,11 @@ import { PeerSecret, type Secrets } from '../tls/peer-secret.js';
 import type { TlsPlan } from '../tls/port-tls.js';
 import { readablePath, unreadable } from './credentials.js';
 import { ConfigError } from './errors.js';
-import { nonEmptyParts } from './go-flags.js';
 import type { OptionNames, OptionValues } from './options.js';
-import { type HostPort } from './urls.js';
+import type { HostPort } from './urls.js';
 
 const MIN_CHARACTERS = 32;
-/** A secret in Base64 can begin with `//` or `--`, but has no space. */
-const COMMENT = /^(#|REM\s|(\/\/|\/?\*|;|--|<!--).*\s)/;
-/** A line without letters and digits, such as a row of dashes, frames a comment. */
-const FRAME = /^[^\p{L}\p{N}]+$/u;
+const SECRET = /^(?=.*[\p{L}\p{N}])\S+$/u;
 
 interface SecretOptions extends Pick<OptionValues, 'peerSecretFile' | 'peerSecretOptional'> {
   /** The secret itself, if an embedded node passes it as a string instead of naming a file. */
@@ -50,22 +46,19 @@ export async function openPeerSecret(
   return open([path], (await stat(readable)).isFile() ? read : () => Promise.resolve(first));
 }
 
-/** The lines of a secret file that are not comments. They are not checked. */
-export function secretsIn(text: string): string[] {
-  return nonEmptyParts(text, '\n').filter((line) => !COMMENT.test(line) && !FRAME.test(line));
-}
-
 function parse(text: string, shown: string): Secrets {
-  if (text.trim() === '') {
-    throw new ConfigError(`${shown} is empty; create a secret with: openssl rand -hex 32`);
+  const lines = text.split('\n').map((line) => line.trim());
+  const secrets = lines.filter((line) => line !== '' && !line.startsWith('#'));
+  const invalid = secrets.find((line) => !SECRET.test(line));
+  if (invalid !== undefined) {
+    throw new ConfigError(
+      `${shown}: line ${lines.indexOf(invalid) + 1} is not a secret, which has letters or digits ` +
+        'and no white space; if it is a comment, begin it with "#"',
+    );
   }
-  const secrets = secretsIn(text);
   const [first, second, third] = secrets;
   if (first === undefined) {
-    throw new ConfigError(
-      `${shown} has only comments, such as lines that begin with "#"; on all members, ` +
-        'add a line with a secret from: openssl rand -hex 32 (see CHANGELOG.md, 1.0.0-rc.6)',
-    );
+    throw new ConfigError(`${shown} has no secret; create one with: openssl rand -hex 32`);
   }
   if (third !== undefined) {
     throw new ConfigError(
@@ -73,10 +66,7 @@ function parse(text: string, shown: string): Secrets {
         'or two while the secret is being rotated',
     );
   }
-  // The key is derived from the whole line, but a remark at its end adds nothing to its strength.
-  const short = secrets
-    .map((secret) => secret.replace(/\s+#.*/, ''))
-    .find((secret) => Buffer.byteLength(secret) < MIN_CHARACTERS);
+  const short = secrets.find((secret) => Buffer.byteLength(secret) < MIN_CHARACTERS);
   if (short !== undefined) {
     throw new ConfigError(
       `${shown} has a secret of ${short.length} characters, ` +

@@ -94,22 +94,11 @@ export function resolveSelfManagement(
   return { voters, allowsBootstrap, leavesOnStop };
 }
 
-/**
- * Returns why a member without data and without addresses to join must not start, or null.
- *
- * @param emptyJoin where an empty list of addresses was given, if anywhere
- */
+/** Returns why a member without data and without addresses to join must not start, or null. */
 export function bootstrapRefusal(
-  { allowBootstrap, initialCluster, initialClusterState }: OptionValues,
-  emptyJoin: string | undefined,
+  { allowBootstrap, initialClusterState }: OptionValues,
   names: OptionNames,
 ): ConfigError | null {
-  if (emptyJoin !== undefined && initialCluster === null) {
-    return new ConfigError(
-      `${emptyJoin} is empty, so this member would start a cluster of its own; ` +
-        'set it to the addresses of the replicas, or remove it',
-    );
-  }
   if (allowBootstrap || initialClusterState === 'existing') return null;
   return new ConfigError(
     `${names.allowBootstrap} is false, but this member has no data and no cluster to join; ` +

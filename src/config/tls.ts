@@ -87,7 +87,10 @@ export function tlsPlans(values: OptionValues, names: OptionNames): Record<Port[
   const plans = {
     clientTls: {
       ...planPort(CLIENT, values, names),
-      allowed: { commonNames: [], hostnames: values.clientCertAllowedHostname },
+      allowed: {
+        commonNames: values.clientCertAllowedCn,
+        hostnames: values.clientCertAllowedHostname,
+      },
       checksOrigin: false,
     },
     peerTls: {
@@ -110,8 +113,7 @@ function requireAuthority(port: Port, plan: TlsPlan, values: OptionValues, names
   throw new ConfigError(
     `${names[port.auth]} without ${names[port.ca]} would accept certificates from all public ` +
       'authorities, and anybody can get such a certificate; ' +
-      `set ${names[port.ca]} to the certificate of your own authority ` +
-      '(see CHANGELOG.md, 1.0.0-rc.6)',
+      `set ${names[port.ca]} to the certificate of your own authority`,
   );
 }
 

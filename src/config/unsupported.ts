@@ -33,6 +33,8 @@ export const IGNORED: readonly (readonly [flags: string, reason: string])[] = [
     'socket-options socket-reuse-address socket-reuse-port',
     'a port can be reused immediately after a restart',
   ],
+  ['grpc-additional-server-options', 'it is for Go programs that embed etcd'],
+  ['skip-client-san-verification', 'only peers are checked against their addresses'],
   ['enable-pprof', 'use the profiler of Node.js: node --cpu-prof'],
   ['v2-deprecation', 'raftkv has no v2 store'],
   [

@@ -26,30 +26,12 @@ function isOfService({ place, text }: Given): boolean {
   );
 }
 
-const PASSWORD = /passw|\b(pass|pwd?)\b/;
-
-/**
- * The names, written as flags, that concern passwords, authentication, TLS or the data directory.
- * The configuration file can hold any of these settings.
- */
-const SAFETY_NAMES = [
-  PASSWORD,
-  /secret|credential|auth(?!or\b)|\b(login|jwt|rbac)\b/,
-  /tls|ssl|https|cert|cipher|secur|encrypt|\b(ca|cafile|crl)\b|key-?(file|path)?$/,
-  /\b(data|wal|storage|volume|db)(dir|directory|path)?\b|^dir(ectory)?$/,
-  /^conf(ig)?-?(file|path)?$/,
-];
-
-function concernsSafety(flag: string): boolean {
-  return SAFETY_NAMES.some((pattern) => pattern.test(flag));
-}
-
 /**
  * Reads the environment variables RAFTKV_* and, for users migrating from etcd, ETCD_*. Returns
  * their values keyed by flag name. RAFTKV_* takes precedence. Empty values are ignored, as in etcd.
  *
- * @throws ConfigError if ignoring an unknown variable could expose or lose data. Other unknown
- *   variables cause a warning
+ * @throws ConfigError for an unknown RAFTKV_* variable. As in etcd, an unknown ETCD_* variable only
+ *   causes a warning
  */
 export function readEnvironment(environment: NodeJS.ProcessEnv): GatheredOptions {
   const etcd = new Map<string, Given>();
@@ -61,26 +43,19 @@ export function readEnvironment(environment: NodeJS.ProcessEnv): GatheredOptions
     const flag = currentName(name.toLowerCase().replaceAll('_', '-'));
     if (isBooleanFlag(flag) !== undefined) {
       (prefix === 'ETCD' ? etcd : own).set(flag, { place, text });
+    } else if (place === 'ETCD_ROOT_PASSWORD') {
+      // Some images of etcd enable authentication with it, so ignoring it would expose the data.
+      throw new ConfigError(
+        `${place} is not supported; name a file that holds the password in ` +
+          'RAFTKV_INITIAL_ROOT_PASSWORD_FILE',
+      );
     } else if (!isOfService({ place, text })) {
       const known = FLAGS.map((other) => environmentName(other, prefix));
-      const problem = `unknown environment variable ${place}`;
-      const suggestion = didYouMean(place, known);
-      refuseIfUnsafe(flag, problem, suggestion);
-      warnings.push(problem + suggestion);
+      const advice = didYouMean(place, known) || '; config/README.md lists the options';
+      const problem = `unknown environment variable ${place}${advice}`;
+      if (prefix === 'RAFTKV') throw new ConfigError(problem);
+      warnings.push(problem);
     }
   }
   return { given: new Map([...etcd, ...own]), warnings };
-}
-
-/** @throws ConfigError if the unknown `flag` concerns safety, or resembles an option that does */
-function refuseIfUnsafe(flag: string, problem: string, suggestion: string): void {
-  const isMisspelled = didYouMean(flag, FLAGS.filter(concernsSafety)) !== '';
-  if (!concernsSafety(flag) && !isMisspelled) return;
-  const advice = PASSWORD.test(flag)
-    ? '; to set the root password, name a file that holds it in RAFTKV_INITIAL_ROOT_PASSWORD_FILE'
-    : suggestion || '; config/README.md lists the options';
-  throw new ConfigError(
-    `${problem} seems to concern security or the data directory, but would have no effect, ` +
-      `so remove or rename it${advice} (see CHANGELOG.md, 1.0.0-rc.6)`,
-  );
 }

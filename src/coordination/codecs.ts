@@ -2,7 +2,13 @@ import { isUint8Array } from 'node:util/types';
 import { exactText } from '../client/ranges.js';
 import { catchRejection } from '../lib/errors.js';
 import { isObject, rule } from '../lib/options.js';
-import { assertNoRounding, isSameJson, parseJson, stringifyExactly } from './exact-json.js';
+import {
+  assertNoDroppedField,
+  assertNoRounding,
+  isSameJson,
+  parseJson,
+  stringifyExactly,
+} from './exact-json.js';
 import { atPath, ValueProblem } from './value-problem.js';
 
 /**
@@ -31,10 +37,10 @@ export interface Codec<T, Input = T> {
   /** Returns the value. Throws if the bytes do not encode a valid `T`. */
   readonly decode: (stored: Uint8Array) => T;
   /**
-   * Throws if these bytes, which `decode` accepts, would lose data when decoded and encoded again.
+   * Throws if decoding the bytes `stored` to `value` has lost data.
    * @internal
    */
-  readonly assertUpdatable?: (stored: Uint8Array) => void;
+  readonly assertUpdatable?: (stored: Uint8Array, value: unknown) => void;
 }
 
 /**
@@ -127,7 +133,7 @@ export function json<T = unknown>(): Codec<T>;
  *
  * @example
  * ```ts
- * const Flag = z.object({ isOn: z.boolean(), percent: z.number().default(100) });
+ * const Flag = z.looseObject({ isOn: z.boolean(), percent: z.number().default(100) });
  * const flags = coordinator.namespace('flags/', { codec: json(Flag) });
  * ```
  */
@@ -143,7 +149,10 @@ export function json(...schemas: readonly StandardSchema<unknown, unknown>[]): C
   return {
     encode: (value) => encodeWith(schema, value),
     decode: (stored) => validate(schema, decode(stored)),
-    assertUpdatable,
+    assertUpdatable(stored, value) {
+      assertUpdatable(stored);
+      assertNoDroppedField(decode(stored), value);
+    },
   };
 }
 
@@ -159,7 +168,7 @@ function encodeWith(schema: StandardSchema<unknown, unknown>, value: unknown): s
   if (stored === given || isSameJson(output, validate(schema, JSON.parse(stored)))) return stored;
   throw new ValueProblem(
     'the schema changes its own output, so a read would not return what was written; ' +
-      'move the transform out of the schema (see CHANGELOG.md, 1.0.0-rc.6)',
+      'move the transform out of the schema',
   );
 }
 

@@ -460,7 +460,7 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
    *
    * @example
    * ```ts
-   * const Flag = z.object({ isOn: z.boolean() });
+   * const Flag = z.looseObject({ isOn: z.boolean() });
    * const flags = coordinator.namespace('flags/', { codec: json(Flag) });
    * await flags.put('new-checkout', { isOn: true });
    * ```

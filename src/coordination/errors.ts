@@ -42,21 +42,26 @@ export class CoordinationError extends RaftkvError {
    * only if the call timed out while waiting for that client, and the client could be identified.
    */
   declare readonly holder?: Holder;
+  /** For a stored value that the codec rejects, its key, without the prefix of the namespace. */
+  declare readonly key?: string;
+  /** For a stored value that the codec rejects, the revision at which it was written. */
+  declare readonly revision?: number;
   readonly #codecError: unknown;
 
   /** @internal */
   constructor(
     code: CoordinationErrorCode,
     message: string,
-    details: Partial<
-      Pick<CoordinationError, 'retryable' | 'maybeApplied' | 'cause' | 'holder' | 'codecError'>
-    > = {},
+    details: Partial<Omit<CoordinationError, 'code' | 'message'>> = {},
   ) {
     super(message, details.cause === undefined ? undefined : { cause: details.cause });
     this.code = code;
     this.retryable = details.retryable ?? false;
     this.maybeApplied = details.maybeApplied ?? false;
     if (details.holder) this.holder = details.holder;
+    if (details.key !== undefined) {
+      Object.assign(this, { key: details.key, revision: details.revision });
+    }
     this.#codecError = details.codecError;
   }
 

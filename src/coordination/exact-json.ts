@@ -1,4 +1,4 @@
-import { isDate, isNativeError } from 'node:util/types';
+import { isDate, isNativeError, isUint8Array } from 'node:util/types';
 import { isObject } from '../lib/options.js';
 import { atPath, ValueProblem } from './value-problem.js';
 
@@ -12,7 +12,7 @@ export function stringifyExactly(value: unknown): string {
   if (loss === undefined) return stored;
   const problem =
     `JSON cannot store ${loss.what}; convert it to an array, a plain object, a string, ` +
-    'a finite number or null (see CHANGELOG.md, 1.0.0-rc.6)';
+    'a finite number or null';
   throw new ValueProblem(atPath(loss.path, problem));
 }
 
@@ -57,7 +57,8 @@ function findLoss(given: unknown, key: string | number, isOptional: boolean): Lo
   if (typeof given === 'string' || typeof given === 'boolean' || given === null) return undefined;
   if (typeof given === 'number') return Number.isFinite(given) ? undefined : lost(String(given));
   let value: unknown = given;
-  if (hasToJson(given)) {
+  // The result of a Buffer's `toJSON` would be read back as an object.
+  if (hasToJson(given) && !isUint8Array(given)) {
     if (isDate(given)) return Number.isNaN(given.getTime()) ? lost('an invalid Date') : undefined;
     value = given.toJSON(String(key));
     if (typeof value !== 'object' || value === null) return findLoss(value, key, isOptional);
@@ -98,12 +99,32 @@ function hasHiddenContent(object: object): boolean {
   if (prototype === Object.prototype || prototype === null) return false;
   // Test environments have their own Object.prototype.
   if (Object.getPrototypeOf(prototype) === null) return false;
-  return (
-    Symbol.iterator in object ||
-    'then' in object ||
-    isNativeError(object) ||
-    Object.keys(object).length === 0
-  );
+  if (Symbol.iterator in object || 'then' in object || isNativeError(object)) return true;
+  if (Object.keys(object).length > 0) return false;
+  // Its optional fields may all be unset. A built-in class, or a getter, shows other content.
+  const properties = Object.values(Object.getOwnPropertyDescriptors(prototype));
+  return Symbol.toStringTag in object || properties.some((property) => 'get' in property);
+}
+
+/**
+ * Checks that the output of a schema still has each field and item of the parsed JSON.
+ * @throws ValueProblem
+ */
+export function assertNoDroppedField(stored: unknown, output: unknown, path: string[] = []): void {
+  const kept = hasToJson(output) ? output.toJSON('') : output;
+  if (typeof stored !== 'object' || stored === null || stored === kept) return;
+  for (const [name, field] of Object.entries(stored)) {
+    const keptField = Object.hasOwn(Object(kept) as object, name)
+      ? (kept as Record<string, unknown>)[name]
+      : undefined;
+    if (keptField === undefined && field !== null) {
+      const problem =
+        'the schema drops this field, so the update would delete it; ' +
+        'keep unknown fields, as z.looseObject does, or replace the value with put';
+      throw new ValueProblem(atPath([...path, name], problem));
+    }
+    if (typeof field === 'object') assertNoDroppedField(field, keptField, [...path, name]);
+  }
 }
 
 /**

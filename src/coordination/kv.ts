@@ -178,7 +178,7 @@ export class KeyStore<T, Input> {
    * Reads the key, applies `change` and writes the result with a compare-and-swap. If another
    * client has written the key since the read, this method tries again. The key keeps its lease.
    * Errors with `maybeApplied` are not retried, because `change` could be applied twice.
-   * @param ttlMs if the call creates the key, the key expires after this time
+   * @param ttlMs if the key has no lease, it expires after this time
    */
   async update(
     key: Key,
@@ -196,8 +196,8 @@ export class KeyStore<T, Input> {
         const changed = Promise.resolve(change(kv && decodeForUpdate(kv, codec)));
         const value = encodeValue(key, await operation.waitFor(changed, tooSlow), codec);
         const { isWritten, current } =
-          kv === undefined && ttlMs !== undefined
-            ? await createExpiring(operation, key, value, ttlMs)
+          !kv?.lease && ttlMs !== undefined
+            ? await swapExpiring(operation, key, value, kv, ttlMs)
             : await swap(operation, key, value, kv);
         if (isWritten) return decodeAfterWrite('the update', () => toEntry(current, codec));
         kv = current;
@@ -273,8 +273,8 @@ type Swapped =
   | { readonly isWritten: false; readonly current: KeyValue | undefined };
 
 /**
- * Writes the key if it is still `old`, and keeps its lease.
- * @param newLease the lease for a key that does not exist yet
+ * Writes the key if it is still `old`.
+ * @param newLease the lease for a key that has none
  */
 async function swap(
   operation: Operation,
@@ -285,32 +285,33 @@ async function swap(
 ): Promise<Swapped> {
   const { succeeded, header, responses } = await operation.txn({
     compare: [isModifiedAt(key, old?.modRevision)],
-    success: [opPut(key, value, old ? { ignoreLease: true } : { lease: newLease })],
+    success: [opPut(key, value, old?.lease ? { ignoreLease: true } : { lease: newLease })],
     failure: [opGet(key)],
   });
   if (!succeeded) return { isWritten: false, current: rangeResult(responses[0])[0] };
   const { revision: modRevision } = header;
-  const { createRevision = modRevision, version = 0, lease = newLease } = old ?? {};
-  const written = { key: toBuffer(key), value: toBuffer(value), lease };
+  const { createRevision = modRevision, version = 0 } = old ?? {};
+  const written = { key: toBuffer(key), value: toBuffer(value), lease: old?.lease || newLease };
   const current = { ...written, modRevision, createRevision, version: version + 1 };
   return { isWritten: true, current };
 }
 
-/** Like `swap` for a key that does not exist, and must expire after `ttlMs`. */
-async function createExpiring(
+/** Like `swap` for a key that has no lease, and must expire after `ttlMs`. */
+async function swapExpiring(
   operation: Operation,
   key: Key,
   value: Bytes,
+  old: KeyValue | undefined,
   ttlMs: number,
 ): Promise<Swapped> {
   let refused: Swapped | undefined;
   try {
     return await withSharedLease(operation, { key, ttlMs, method: 'put' }, async (lease) => {
-      const swapped = await swap(operation, key, value, undefined, lease);
+      const swapped = await swap(operation, key, value, old, lease);
       if (swapped.isWritten) return swapped;
       // An error tells `withSharedLease` that the lease got no key, and can be revoked.
       refused = swapped;
-      throw conflict(key, 'absent');
+      throw conflict(key, 'unchanged');
     });
   } catch (thrown) {
     if (refused === undefined) throw thrown;

@@ -33,12 +33,12 @@ export function encodeValue<T>(key: Key, value: T, codec: Encoder<T>): Bytes {
 }
 
 /** @throws CoordinationError COORDINATION_BAD_VALUE, with the key in its message */
-export function decodeValue<T>({ key, value, modRevision }: KeyValue, codec: Decoder<T>): T {
+export function decodeValue<T>(kv: KeyValue, codec: Decoder<T>): T {
   try {
-    return catchRejection(codec.decode(value));
+    return catchRejection(codec.decode(kv.value));
   } catch (thrown) {
-    const what = `the value of ${keyText(key)} at revision ${modRevision} cannot be decoded`;
-    throw badValue(what, thrown);
+    const what = `the value of ${keyText(kv.key)} at revision ${kv.modRevision} cannot be decoded`;
+    throw badValue(what, thrown, kv);
   }
 }
 
@@ -49,9 +49,9 @@ export function decodeValue<T>({ key, value, modRevision }: KeyValue, codec: Dec
 export function decodeForUpdate<T, Input>(kv: KeyValue, codec: Codec<T, Input>): T {
   const value = decodeValue(kv, codec);
   try {
-    codec.assertUpdatable?.(kv.value);
+    codec.assertUpdatable?.(kv.value, value);
   } catch (thrown) {
-    throw badValue(`the value of ${keyText(kv.key)} cannot be updated`, thrown);
+    throw badValue(`the value of ${keyText(kv.key)} cannot be updated`, thrown, kv);
   }
   return value;
 }
@@ -69,11 +69,15 @@ export function decodeAfterWrite<T>(write: string, decode: () => T): T {
 }
 
 /** Only the message of a ValueProblem is known not to quote the value. */
-function badValue(what: string, thrown: unknown): CoordinationError {
+function badValue(what: string, thrown: unknown, stored?: KeyValue): CoordinationError {
   const isOurs = ValueProblem.is(thrown);
   const why = isOurs ? thrown.message : 'the codec has thrown an error (see error.codecError)';
   const codecError = isOurs ? (thrown.original ?? thrown) : thrown;
-  return new CoordinationError('COORDINATION_BAD_VALUE', `${what}: ${why}`, { codecError });
+  const place = stored && { key: keyText(stored.key), revision: stored.modRevision };
+  return new CoordinationError('COORDINATION_BAD_VALUE', `${what}: ${why}`, {
+    codecError,
+    ...place,
+  });
 }
 
 /** @throws CoordinationError COORDINATION_BAD_VALUE */
@@ -86,6 +90,16 @@ export function toEntry<T>(kv: KeyValue, codec: Decoder<T>): Entry<T> {
     version: kv.version,
   };
   return kv.lease === 0n ? entry : { ...entry, lease: formatPaddedId(kv.lease) };
+}
+
+/** Like `toEntry`, but returns the error if the codec rejects the value. */
+export function toEntryOrError<T>(kv: KeyValue, codec: Decoder<T>): Entry<T> | CoordinationError {
+  try {
+    return toEntry(kv, codec);
+  } catch (thrown) {
+    if (thrown instanceof CoordinationError) return thrown;
+    throw thrown;
+  }
 }
 
 /** A key or a range of keys. */

@@ -28,7 +28,7 @@ import {
 import { METRICS } from './protocol.js';
 import { shareNode } from './shared-nodes.js';
 import type { NodeStatus } from './status.js';
-import { claimTemporaryDirectory, unclaimedDirectory } from './temporary-directory.js';
+import { temporaryDirectory } from './temporary-directory.js';
 import { warningLogger } from './warning-logger.js';
 
 /** The events of an embedded node. */
@@ -415,7 +415,7 @@ export async function startNode(options: NodeOptions): Promise<EmbeddedNode> {
   const { config } = nodeConfig(given);
   checkFrameworks(given.dataDir, logger);
   signal?.throwIfAborted();
-  const plan = await planMember(given, config);
+  const plan = planMember(given, config);
   const node = await shareNode(plan.options, signal, async (shared) => {
     const link = await MemberLink.open(plan, logger, signal);
     return new EmbeddedNode(link, config.shutdownGraceMs, shared, options.logger && logger);
@@ -427,23 +427,17 @@ export async function startNode(options: NodeOptions): Promise<EmbeddedNode> {
 }
 
 /** @throws ConfigError if the application has not chosen where the data lives */
-async function planMember(given: SharedNodeOptions, config: ServerConfig): Promise<MemberPlan> {
+function planMember(given: SharedNodeOptions, config: ServerConfig): MemberPlan {
   if (given.dataDir !== undefined) {
     return { options: { ...given, dataDir: resolve(config.dataDir) }, isTemporary: false };
   }
   if (given.cluster && given.temporary) {
-    const dataDir = await claimTemporaryDirectory(config, given.cluster);
+    const dataDir = temporaryDirectory(config, given.temporary);
     return { options: { ...given, dataDir, leaveOnStop: true }, isTemporary: true };
   }
-  const earlier = unclaimedDirectory(config);
-  const advice = earlier
-    ? `. An earlier run has left files in ${earlier}: temporary uses them there, ` +
-      'and for dataDir you must move them'
-    : '';
   throw new ConfigError(
-    'cluster needs either dataDir or temporary: true. Set dataDir to a persistent directory to ' +
+    'cluster needs either dataDir or temporary. Set dataDir to a persistent directory to ' +
       'keep the keys, and the records of once and of jobs, when all replicas stop. ' +
-      `Set temporary: true if they may be lost then, as with locks and caches${advice} ` +
-      '(see CHANGELOG.md, 1.0.0-rc.6)',
+      "If they may be lost then, as with locks and caches, set temporary to the application's name",
   );
 }

@@ -4,7 +4,7 @@ import { didYouMean } from '../config/names.js';
 import { type OptionKey, optionList } from '../config/options.js';
 import type { LoadedConfig } from '../config/server-config.js';
 import type { ConsoleLogger, Logger } from '../lib/logger.js';
-import { is, problemWith } from '../lib/options.js';
+import { is, problemWith, rule } from '../lib/options.js';
 import type { ServerOptions } from './server-options.js';
 
 /**
@@ -38,6 +38,12 @@ const OWN_NAMES = [
   'advertisePeerUrls',
   'server',
 ];
+
+/** The name becomes part of a path. */
+const TEMPORARY = rule(
+  "the application's name, such as 'billing', with up to 64 letters, digits, '-' and '_'",
+  (value) => value === false || (typeof value === 'string' && /^[\w-]{1,64}$/.test(value)),
+);
 
 /** Maps the names that `NodeOptions.server` accepts to the keys of their options. */
 export const SERVER_KEYS = new Map(
@@ -101,12 +107,13 @@ export interface NodeOptions {
    */
   readonly dataDir?: string | undefined;
   /**
-   * With `cluster`, set this instead of `dataDir` if the data may be lost when all replicas stop,
-   * as with locks and caches. The member then leaves the cluster when its last node is closed. Its
-   * data is in the system's temporary directory, which must survive a crash, and is deleted after
-   * the member has left. Default: false.
+   * With `cluster`, set this to the name of your application instead of setting `dataDir`, if the
+   * data may be lost when all replicas stop, as with locks and caches. The member then leaves the
+   * cluster when its last node is closed. Its data is in the system's temporary directory, which
+   * must survive a crash, and is deleted after the member has left. A replica finds its data by this
+   * name, so keep it the same in all releases, and different from other applications.
    */
-  readonly temporary?: boolean | undefined;
+  readonly temporary?: string | false | undefined;
   /** The peer URLs of all members, by name. Default: only this member. */
   readonly initialCluster?: Readonly<Record<string, string>>;
   /**
@@ -194,13 +201,10 @@ export function toSharedOptions(options: NodeOptions): SharedNodeOptions {
   const { server = {}, temporary = false, ...given } = options;
   const problem =
     problemWith('option server of startNode', server, is.object) ??
-    problemWith('option temporary of startNode', temporary, is.boolean);
+    problemWith('option temporary of startNode', temporary, TEMPORARY);
   if (problem !== null) throw new ConfigError(problem);
   if (given.dataDir === '') {
-    throw new ConfigError(
-      'dataDir is empty; set it to the path of a persistent directory ' +
-        '(see CHANGELOG.md, 1.0.0-rc.6)',
-    );
+    throw new ConfigError('dataDir is empty; set it to the path of a persistent directory');
   }
   if (temporary && given.dataDir !== undefined) {
     throw new ConfigError(

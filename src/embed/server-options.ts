@@ -94,6 +94,8 @@ export interface ServerOptions {
   readonly 'trusted-ca-file'?: string | undefined;
   /** Path to the certificate revocation list for client certificates (PEM or DER). */
   readonly 'client-crl-file'?: string | undefined;
+  /** Allowed common names. A client certificate must have one of them. */
+  readonly 'client-cert-allowed-cn'?: string | readonly string[] | undefined;
   /** Allowed host names. A client certificate must match at least one of them. */
   readonly 'client-cert-allowed-hostname'?: string | readonly string[] | undefined;
   /**

@@ -6,52 +6,25 @@
  * (docs/contributing/design/embedding.md).
  */
 import { createHash, randomBytes } from 'node:crypto';
-import { existsSync, readdirSync } from 'node:fs';
+import { readdirSync } from 'node:fs';
 import { mkdir, readdir, rename, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { ConfigError } from '../config/errors.js';
 import type { ServerConfig } from '../config/server-config.js';
-import { fingerprints, registerApplication } from './application.js';
 import { hasEmbeddedMember, makePrivate, nodesDirectory, ownFile } from './member-socket.js';
-import type { ClusterOptions } from './node-options.js';
 
 /**
- * Returns the path of this application's temporary data directory. The directory may not exist yet.
- * @throws ConfigError if the parent directory is not private, or cannot be created
+ * Returns the path of a replica's temporary data directory, which may not exist yet. Several
+ * replicas of one application can run on a machine, so it depends on the member's name and ports.
  */
-export async function claimTemporaryDirectory(
-  config: ServerConfig,
-  cluster: ClusterOptions,
-): Promise<string> {
-  const first = temporaryDirectory(config);
-  await prepareTemporaryDirectory(first);
-  // A member that runs without having registered may belong to any application. Its options differ
-  // from ours, so connecting to it fails, and its directory must then remain unclaimed.
-  if ((await hasEmbeddedMember(first)) && !existsSync(registerOf(first))) return first;
-  const number = registerApplication(registerOf(first), fingerprints(cluster));
-  return number === 0 ? first : `${first}.${number}`;
-}
-
-/** Returns the replica's temporary directory if it exists and no application has claimed it. */
-export function unclaimedDirectory(config: ServerConfig): string | null {
-  const first = temporaryDirectory(config);
-  return existsSync(first) && !existsSync(registerOf(first)) ? first : null;
-}
-
-/** The register is beside the directory, because the directory is removed when a member leaves. */
-function registerOf(first: string): string {
-  return `${first}.applications`;
-}
-
-/**
- * Returns the temporary data directory of the first application that uses this member name and
- * these peer listen URLs. The path is short because socket paths have a length limit.
- */
-export function temporaryDirectory({ name, listenPeerUrls }: ServerConfig): string {
+export function temporaryDirectory(
+  { name, listenPeerUrls }: ServerConfig,
+  application: string,
+): string {
   const member = JSON.stringify([name, listenPeerUrls.map(({ url }) => url)]);
   const digest = createHash('sha256').update(member).digest('hex').slice(0, 12);
-  return join(temporaryDirectories(), digest);
+  return join(temporaryDirectories(), `${digest}.${application}`);
 }
 
 /**

@@ -42,7 +42,7 @@ export const ETCD_VERSION = '3.7.5';
 export const ETCD_CLUSTER_VERSION = `${withoutPatch(ETCD_VERSION)}.0`;
 
 /** The oldest release that can share a cluster with this build (docs/decisions/0026). */
-export const OLDEST_PEER_VERSION = '1.0.0-rc.4';
+export const OLDEST_PEER_VERSION = '1.0.0-rc.6';
 
 /** What `--version` prints. The first two lines have the format of `etcdctl version`. */
 export function versionText(): string {

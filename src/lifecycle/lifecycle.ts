@@ -258,6 +258,7 @@ export class Lifecycle<Served> {
     let monitor!: MemberMonitor;
     const member = await Member.start(host.options, {
       ...host.ports,
+      wallClock: this.ports.wallClock,
       onPeers: (peers) => monitor.setListed(peers),
       onFailure: (error) => failed.abort(error),
       beforeBootstrap: () => monitor.surveys.awaitInitialMembers(),

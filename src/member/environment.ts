@@ -20,6 +20,8 @@ export interface MembershipChange {
  */
 export interface Environment {
   readonly clock: Clock;
+  /** Milliseconds since 1970. Without it, `clock` must keep running while the member is down. */
+  readonly wallClock?: () => number;
   readonly random: Random;
   readonly disk: Disk;
   readonly transport: Transport;

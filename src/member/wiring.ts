@@ -156,7 +156,8 @@ export function wire(
   const flusher = new Flusher(context, applier, diskSpace);
   const maintenance = new Maintenance(context, applier, flusher, reclaimer, diskSpace, propose);
   const { autoCompaction } = local;
-  const compactor = autoCompaction && new AutoCompactor(context, autoCompaction, propose);
+  const compactor =
+    autoCompaction && new AutoCompactor(context, autoCompaction, environment, propose);
   const hashKV = (revision: number) => maintenance.hashKV(revision);
   const corruption = new CorruptionChecker(context, hashKV, propose);
 
@@ -257,11 +258,11 @@ export function wire(
       published.then(() => selfManagement.run()),
       published.then(() => keepPublished(context, identity, propose)),
       ...(autopilot ? [autopilot.run()] : []),
+      ...(compactor ? [compactor.run(published)] : []),
       runMajorityCheck(context, reporter),
       leases.run(),
       runWatchCatchUp(context, watches),
       runMaintenance(context, applier, async () => {
-        compactor?.step();
         corruption.step();
         await requirePresent();
         await diskSpace.step();

@@ -73,7 +73,8 @@ function withoutLagTimer(family: Family): Family {
   if (!/^nodejs_eventloop_lag_(min|max|mean|p\d+)_seconds$/.test(family.name)) return family;
   const values = family.values.map(({ labels, value }) => ({
     labels,
-    value: Math.max(0, value - LAG_TIMER_MS / 1000),
+    // Until the timer has run, Node.js reports 2^63 ns as the minimum, and NaN as the mean.
+    value: value < 2 ** 62 / 1e9 ? Math.max(0, value - LAG_TIMER_MS / 1000) : 0,
   }));
   return { ...family, values };
 }

@@ -90,6 +90,8 @@ export const ProtocolText = {
   restoreFailed: 'raftkv: the restore has failed',
   /** The answer of `/readyz` from a process that is not a member yet. The reason follows. */
   waiting: 'waiting to join a cluster: ',
+  /** The detail of `noSpace`. etcd can apply a write and then answer with that error. */
+  notApplied: 'the request was not applied',
   /** The answer to DescribeCluster from a process without data. */
   noClusterYet: 'this member does not know its cluster yet',
   /** The answer of a process without data to a member that opens a connection. */

@@ -14,8 +14,8 @@ import { setAside } from '../storage/set-aside.js';
 
 /**
  * Returns the ids with which a member will start. The ids come from the data directory, or from the
- * configuration if the member has no data. Returns null for a replica without data, because such a
- * replica gets its ids when it joins a cluster.
+ * configuration if the member has no data. Returns null for a process that gets its ids when it
+ * joins a cluster.
  * @throws ConfigError, NewerFormatError, DamageError
  */
 export async function identityAtStart(
@@ -37,7 +37,9 @@ export async function identityAtStart(
   }
   const stored = await storedIdentity(dataDir);
   if (stored) return stored;
-  return config.selfManagement === null ? requireBootstrap(config) : null;
+  if (config.selfManagement !== null) return null;
+  const bootstrap = requireBootstrap(config);
+  return config.initialClusterState === 'new' ? bootstrap : null;
 }
 
 /**

@@ -25,7 +25,7 @@ export async function checkImageVolume({ given, imageVolume }: GatheredOptions):
     throw new ConfigError(
       `${place} is ${path}, but ${imageVolume} has the data of a member; to use that data, ` +
         `change the setting to ${imageVolume}; to leave it behind, ` +
-        `set RAFTKV_DATA_DIR to ${path} (see CHANGELOG.md, 1.0.0-rc.6)`,
+        `set RAFTKV_DATA_DIR to ${path}`,
     );
   }
   if (!isAbsolute(path) && process.cwd() === tmpdir()) {

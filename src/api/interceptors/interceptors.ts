@@ -16,6 +16,7 @@ import {
   type UnaryReply,
 } from '../../rpc/handlers.js';
 import type { Method } from '../../rpc/service.js';
+import { ProtocolText } from '../../rpc/status.js';
 import { MalformedMessageError } from '../../rpc/wire.js';
 import {
   CONTEXT_CANCELED,
@@ -119,7 +120,7 @@ export class Interceptors {
         reply(failure, response);
         endTrace?.(failure);
         audit?.recordUnary(method, call, failure, request, response);
-        if (failure?.detail) this.#logExceeded(method, call, failure.detail);
+        if (isExceeded(failure)) this.#logExceeded(method, call, failure.detail);
         const endedAt = clock.now();
         if (endedAt - begunAt <= expectedMs || failure === TOO_MANY_REQUESTS) return;
         const responseBytes = response?.length ?? 0;
@@ -163,7 +164,7 @@ export class Interceptors {
         stopMonitoring();
         this.#aborts.delete(abort);
         endTrace?.(status);
-        if (status?.detail) this.#logExceeded(method, call, status.detail);
+        if (isExceeded(status)) this.#logExceeded(method, call, status.detail);
         audit?.record(method, call, status, () => ({}));
       };
       const end = (status: CallStatus | null): void => {
@@ -301,4 +302,8 @@ function isServed(member: MemberApi, method: Method, request?: Buffer): boolean 
     if (error instanceof MalformedMessageError) return true;
     throw error;
   }
+}
+
+function isExceeded(status: CallStatus | null | undefined): status is Required<CallStatus> {
+  return status?.detail !== undefined && status.detail !== ProtocolText.notApplied;
 }

@@ -3,6 +3,7 @@ import {
   HealthCheckRequest,
   HealthCheckResponse,
   HealthCheckResponse_ServingStatus,
+  HealthListResponse,
   HealthService,
 } from '../../rpc/generated/grpc.health.v1.js';
 import type { CallStatus, ServerStream, ServiceTable, StreamHandler } from '../../rpc/handlers.js';
@@ -25,12 +26,17 @@ export interface ServingState {
 export function healthService(logger: Logger): ServingState {
   let isServing = true;
   const watchers = new Set<ServerStream>();
-  const current = () => encodeHealth(isServing ? SERVING : NOT_SERVING);
+  const status = () => (isServing ? SERVING : NOT_SERVING);
+  const current = () => encodeHealth(status());
 
   const check = unary(HealthService.Check, logger, async ({ service }) => {
     if (service !== '') throw new StatusError(UNKNOWN_SERVICE);
     return current();
   });
+
+  const list = unary(HealthService.List, logger, async () =>
+    HealthListResponse.encode({ statuses: [{ key: '', value: { status: status() } }] }),
+  );
 
   const watch: StreamHandler = (stream) => ({
     onMessage(message) {
@@ -50,7 +56,7 @@ export function healthService(logger: Logger): ServingState {
 
   return {
     table: {
-      unary: new Map([check]),
+      unary: new Map([check, list]),
       streams: new Map([[HealthService.Watch.path, watch]]),
     },
     setServing(serving) {

@@ -181,7 +181,10 @@ export class RequestError extends Error {
       status === undefined ||
       status >= 500 ||
       // The credentials file may have new keys by the next attempt.
-      this.s3Code === 'ExpiredToken';
+      this.s3Code === 'ExpiredToken' ||
+      // The upload was cut off or damaged on its way. R2 asks clients to retry these.
+      this.s3Code === 'ClientDisconnect' ||
+      this.s3Code === 'BadDigest';
   }
 }
 

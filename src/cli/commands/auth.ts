@@ -200,7 +200,7 @@ export const accessCommands: readonly Command[] = [
       if (key === '' && rangeEnd) {
         throw badArguments(
           `the key is empty, so the permission would cover all keys before ${rangeEnd}; ` +
-            'give the first key of the range (see CHANGELOG.md, 1.0.0-rc.6)',
+            'give the first key of the range',
         );
       }
       return { name, perm: { permType, ...permittedRange(flags, range) } };

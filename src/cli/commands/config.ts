@@ -39,7 +39,8 @@ const check = defineCommand({
       if (level === 'warning') warnings.push(`${found}; ${advice}`);
     }
     const [member, cluster] = ids ? [formatId(ids.memberId), formatId(ids.clusterId)] : [];
-    const detail = ids ? `(${member}) in cluster ${cluster}` : 'will join or bootstrap a cluster';
+    const plan = config.selfManagement ? 'will join or bootstrap a cluster' : 'will join a cluster';
+    const detail = ids ? `(${member}) in cluster ${cluster}` : plan;
     await writeResult(call.globals, { ok: true, name: config.name, member, cluster, warnings }, [
       ...warnings.map((warning) => `warning: ${warning}\n`),
       `ok: member ${config.name} ${detail}\n`,

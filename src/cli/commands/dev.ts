@@ -14,7 +14,7 @@ import { defineCommand } from '../command.js';
 import { badArguments, commandError } from '../failure.js';
 import { integer, pathFlag, toggle } from '../flags.js';
 import { note, writeLine } from '../output.js';
-import { interruption, requireFreePort, STOP_WITH_STDIN } from '../processes.js';
+import { interruption, requireFreePort, STOP_WITH_STDIN, UNUSABLE_DATA } from '../processes.js';
 
 const READY_TIMEOUT_MS = 60_000;
 const POLL_MS = 200;
@@ -170,10 +170,12 @@ async function untilReady(children: readonly Child[], interrupted: AbortSignal):
   while (!interrupted.aborted) {
     const exited = children.find(describeExit);
     if (exited) {
-      throw commandError(
-        `${exited.name} did not start: ${readStartError(exited)}; ` +
-          'if data from an earlier run is the cause, add --fresh to delete that data',
-      );
+      const error = readStartError(exited);
+      // A member cannot join if the others have the data of a cluster with other members.
+      const isDataCause =
+        exited.server.exitCode === UNUSABLE_DATA || error?.includes('MEMBER_CANNOT_JOIN');
+      const advice = isDataCause ? '; to delete the data of earlier runs, add --fresh' : '';
+      throw commandError(`${exited.name} did not start: ${error}${advice}`);
     }
     const metrics = await Promise.all(children.map(readMetrics));
     if (metrics.every((metric) => metric('etcd_server_has_leader') === 1)) return;

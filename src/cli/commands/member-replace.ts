@@ -11,7 +11,7 @@ import { duration, isId, toggle } from '../flags.js';
 import { findMemberId, unknownMember } from '../member-names.js';
 import { writeLine, writeResult } from '../output.js';
 import { interruption } from '../processes.js';
-import { joiningSettings, peerUrls, settingLines } from './member.js';
+import { HOW_TO_START, joiningSettings, peerUrls, settingLines } from './member.js';
 
 const POLL_MS = 500;
 
@@ -176,9 +176,7 @@ export const replaceMember = defineCommand({
           const list = async () =>
             (await client.call(ClusterService.MemberList, { linearizable: true })).members;
           const environment = joiningSettings(name, { ID, peerURLs }, await list());
-          const advice =
-            'has been added as a learner. ' +
-            'Start it with an empty data directory and these settings:';
+          const advice = `has been added as a learner. ${HOW_TO_START}`;
           await report('added', ID, `${advice}\n\n${settingLines(environment)}`, { environment });
           await until('the new member did not start', async () =>
             (await list()).find((member) => member.ID === ID && hasStarted(member)),

@@ -1,7 +1,8 @@
 import { initialClusterText } from '../../config/initial-cluster.js';
 import { urls, voterCount } from '../../config/option.js';
-import { toUrls } from '../../config/urls.js';
+import { parseUrl, toUrls, withHost } from '../../config/urls.js';
 import { formatId, hasStarted, shownName } from '../../lib/ids.js';
+import { isLoopback } from '../../lib/names.js';
 import { pluralize } from '../../lib/text.js';
 import {
   ClusterService,
@@ -43,8 +44,20 @@ export function joiningSettings(
     RAFTKV_INITIAL_CLUSTER: initialClusterText(named),
     RAFTKV_INITIAL_ADVERTISE_PEER_URLS: peerURLs.join(),
     RAFTKV_INITIAL_CLUSTER_STATE: 'existing',
+    RAFTKV_LISTEN_PEER_URLS: [...new Set(peerURLs.map(listenUrl))].join(),
   };
 }
+
+/** The advertised host may belong to a proxy or a NAT, so the member listens on all addresses. */
+function listenUrl(advertised: string): string {
+  const at = parseUrl('--peer-urls', advertised);
+  if (at.socketPath !== null || isLoopback(at.host)) return advertised;
+  return withHost(at, at.host.includes(':') ? '::' : '0.0.0.0').url;
+}
+
+export const HOW_TO_START =
+  'Start it with an empty data directory, its client URLs, the secret or certificates for its ' +
+  'peer port, and these settings:';
 
 /** Uses double quotes, as etcdctl does, and escapes what a shell would expand within them. */
 export function settingLines(settings: Readonly<Record<string, string>>): string {
@@ -98,7 +111,7 @@ export const memberCommands: readonly Command[] = [
         member.isLearner ? 'added as learner to' : 'added to',
         header,
       );
-      return `${line}\n\n${settingLines(joiningSettings(name, member, members))}`;
+      return `${line}\n\n# ${HOW_TO_START}\n${settingLines(joiningSettings(name, member, members))}`;
     },
   }),
   request({

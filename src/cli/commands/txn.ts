@@ -95,11 +95,17 @@ async function readLists(isInteractive: boolean) {
     );
   };
   try {
-    return {
-      compares: await readList('compares:'),
-      success: await readList('success requests (get, put, del):'),
-      failure: await readList('failure requests (get, put, del):'),
-    };
+    const compares = await readList('compares:');
+    const success = await readList('success requests (get, put, del):');
+    const failure = await readList('failure requests (get, put, del):');
+    for await (const line of isTTY ? [] : lines) {
+      if (line.trim() === '') continue;
+      throw invalidInput(
+        `the line \`${line.trim()}\` follows the end of the third list; ` +
+          'each empty line ends a list, so remove the extra one',
+      );
+    }
+    return { compares, success, failure };
   } finally {
     await lines.return();
   }

@@ -2,6 +2,7 @@ import {
   boolean,
   type Definitions,
   file,
+  hosts,
   initialCluster,
   list,
   milliseconds,
@@ -76,7 +77,7 @@ export const cluster = {
       'option. Default: only this member.',
   },
   discoverySrv: {
-    kind: text,
+    kind: { ...text, isNeverEmpty: true },
     help:
       'DNS domain whose SRV records _etcd-server._tcp and _etcd-server-ssl._tcp list the ' +
       'members. Use this option instead of --initial-cluster.',
@@ -121,7 +122,7 @@ export const cluster = {
 
 export const selfManagement = {
   join: {
-    kind: list,
+    kind: hosts,
     help:
       'Peer addresses of the replicas as host:port. Use this option instead of ' +
       '--initial-cluster. If a host name resolves to several addresses, all of them are used. ' +

@@ -4,7 +4,7 @@ import {
   cipherSuites,
   type Definitions,
   file,
-  list,
+  hosts,
   oneOf,
   wholeNumber,
 } from '../option.js';
@@ -44,8 +44,12 @@ export const security = {
     kind: file,
     help: 'Path to the certificate revocation list for client certificates (PEM or DER).',
   },
+  clientCertAllowedCn: {
+    kind: hosts,
+    help: 'Allowed common names. A client certificate must have one of them.',
+  },
   clientCertAllowedHostname: {
-    kind: list,
+    kind: hosts,
     help: 'Allowed host names. A client certificate must match at least one of them.',
   },
   autoTls: {
@@ -91,13 +95,13 @@ export const security = {
     help: 'Path to the certificate revocation list for peer certificates (PEM or DER).',
   },
   peerCertAllowedCn: {
-    kind: list,
+    kind: hosts,
     help:
       'Allowed common names. A peer certificate must have one of them. The certificate then does ' +
       "not need to contain the peer's host name.",
   },
   peerCertAllowedHostname: {
-    kind: list,
+    kind: hosts,
     help:
       'Allowed host names. A peer certificate must match one of them. The certificate then does ' +
       "not need to contain the peer's own host name.",

@@ -24,9 +24,8 @@ const DECIMAL: Codec<number> = {
 /** The options of {@link Counter.add}. */
 export interface AddOptions extends Call {
   /**
-   * If this call creates the key, the key expires after this time, in milliseconds, and the counter
-   * begins at 0 again. An existing key keeps its expiry, or stays without one. The time is rounded
-   * as for {@link PutOptions.ttlMs}.
+   * Gives the counter an expiry, in milliseconds, if it has none. It then begins at 0 again. The time
+   * is rounded as for {@link PutOptions.ttlMs}.
    */
   readonly ttlMs?: number | undefined;
 }

@@ -9,7 +9,7 @@ import { type Context, type Operation, run, runUntil } from '../context.js';
 import { closed, CoordinationError, hasCode, timedOut } from '../errors.js';
 import { REFUSAL_BACKOFF, retry } from '../retry.js';
 import type { Call, Entry, Key } from '../types.js';
-import { type Decoder, type KeySelector, keyText, prefixRange, toEntry } from '../values.js';
+import { type Decoder, type KeySelector, keyText, prefixRange, toEntryOrError } from '../values.js';
 import { type ChangeEvent, changes, type DeleteEvent, type PutEvent, toPut } from './watch.js';
 import { callBack } from './work.js';
 
@@ -81,16 +81,14 @@ class Content<T> {
   /** Stores a key. Returns its entry, or the error if the codec rejects its value. */
   put(kv: KeyValue, codec: Decoder<T>): Entry<T> | CoordinationError {
     const key = keyText(kv.key);
-    try {
-      const entry = toEntry(kv, codec);
+    const entry = toEntryOrError(kv, codec);
+    if (entry instanceof CoordinationError) {
+      this.unreadable.set(key, entry);
+    } else {
       this.entries.set(key, entry);
       this.unreadable.delete(key);
-      return entry;
-    } catch (thrown) {
-      if (!(thrown instanceof CoordinationError)) throw thrown;
-      this.unreadable.set(key, thrown);
-      return thrown;
     }
+    return entry;
   }
 
   /** The number of keys, readable or not. */

@@ -11,6 +11,7 @@ import { onAbort } from '../../lib/on-abort.js';
 import { is, rule, type Rules } from '../../lib/options.js';
 import { checkArgument, checkOptions, keyOr } from '../arguments.js';
 import { type Context, iterate, type Operation, runUntil, setTimer } from '../context.js';
+import { CoordinationError } from '../errors.js';
 import { outlastRefusals } from '../retry.js';
 import type { Cancellable, Entry, Key } from '../types.js';
 import {
@@ -18,11 +19,12 @@ import {
   type KeySelector,
   keyText,
   prefixRange,
-  toEntry,
+  toEntryOrError,
   toRange,
 } from '../values.js';
 import { SeenHistory } from './history.js';
 import { isOwn, type OwnKeys } from './own-keys.js';
+import { callBack } from './work.js';
 
 /** Pass this to {@link Coordinator.watch} instead of a prefix to watch a single key. */
 export interface SingleKey {
@@ -38,8 +40,13 @@ export interface WatchOptions extends Cancellable {
    * reports the changes starting at that revision.
    */
   readonly from?: 'now' | 'snapshot' | number | undefined;
-  /** Adds the previous entry to each event as `previous`, unless that entry was compacted. */
+  /** Adds the previous entry to each event as `previous`, unless it is compacted or unreadable. */
   readonly withPrevious?: boolean | undefined;
+  /**
+   * Called instead of a `put` event if the codec rejects the value. The error has its `key` and
+   * `revision`. The watch continues. Default: logs a warning.
+   */
+  readonly onUnreadable?: ((error: CoordinationError, key: string) => void) | undefined;
 }
 
 const WATCH: Rules<WatchOptions> = {
@@ -48,6 +55,7 @@ const WATCH: Rules<WatchOptions> = {
     (value) => value === 'now' || value === 'snapshot' || is.integerFrom(0).accepts(value),
   ),
   withPrevious: is.boolean,
+  onUnreadable: is.function,
   signal: is.signal,
 };
 
@@ -107,17 +115,32 @@ export function watch<T>(
 ): AsyncIterable<WatchEvent<T>> {
   checkArgument('the prefix of watch', target, keyOr('key'));
   checkOptions('watch', options, WATCH);
-  const { from = 'now', withPrevious = false } = options;
   const isSingle = typeof target === 'object' && 'key' in target;
   const range = toRange(isSingle ? target.key : { prefix: target });
+  const subject = { watch: context.prefix + keyText(isSingle ? target.key : target) };
+  const {
+    from = 'now',
+    withPrevious = false,
+    onUnreadable = (err, key) =>
+      context.logger.warn(
+        { ...subject, key, err },
+        'a watch skipped a value that it cannot decode',
+      ),
+  } = options;
   return iterate(context, options, async function* (operation) {
     for await (const step of changes(operation, range, { from, prevKv: withPrevious })) {
-      if (step.type === 'page') {
-        for (const kv of step.kvs) yield toPut(toEntry(kv, codec));
-      } else if (step.type === 'changes') {
-        for (const event of step.response.events) yield toEvent(event, codec);
-      } else {
+      if (step.type !== 'page' && step.type !== 'changes') {
         yield step;
+        continue;
+      }
+      const events =
+        step.type === 'page'
+          ? step.kvs.map((kv) => ({ type: 'put', kv, prevKv: undefined }) as const)
+          : step.response.events;
+      for (const raw of events) {
+        const event = toEvent(raw, codec);
+        if (!(event instanceof CoordinationError)) yield event;
+        else callBack(context, subject, () => onUnreadable(event, keyText(raw.kv.key)));
       }
     }
   });
@@ -130,12 +153,16 @@ export function toPut<T>(entry: Entry<T>): PutEvent<T> {
 /** A change of one key. */
 export type ChangeEvent<T> = PutEvent<T> | DeleteEvent<T>;
 
-/** @throws CoordinationError COORDINATION_BAD_VALUE */
-function toEvent<T>({ type, kv, prevKv }: KeyValueEvent, codec: Decoder<T>): ChangeEvent<T> {
-  const previous = prevKv && { previous: toEntry(prevKv, codec) };
-  return type === 'put'
-    ? { ...toPut(toEntry(kv, codec)), ...previous }
-    : { type, key: keyText(kv.key), revision: kv.modRevision, ...previous };
+/** Returns the error instead if the codec rejects the new value. */
+function toEvent<T>(
+  { type, kv, prevKv }: KeyValueEvent,
+  codec: Decoder<T>,
+): ChangeEvent<T> | CoordinationError {
+  const before = prevKv && toEntryOrError(prevKv, codec);
+  const previous = before && !(before instanceof CoordinationError) && { previous: before };
+  if (type !== 'put') return { type, key: keyText(kv.key), revision: kv.modRevision, ...previous };
+  const entry = toEntryOrError(kv, codec);
+  return entry instanceof CoordinationError ? entry : { ...toPut(entry), ...previous };
 }
 
 /** A page of the existing keys, or a response of the watch. */

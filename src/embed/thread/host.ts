@@ -207,7 +207,7 @@ async function warnOfMissingVolume(config: ServerConfig, logger: Logger): Promis
   const fileSystem = await statfs(dataDir).catch(() => null);
   if (isDisposable || fileSystem?.type !== OVERLAY_FILE_SYSTEM) return;
   const remedy = selfManagement
-    ? 'Mount a persistent volume there, or replace dataDir with temporary: true'
+    ? 'Mount a persistent volume there, or replace dataDir with temporary'
     : 'Mount a persistent volume there';
   logger.warn(
     { dataDir, remedy },
@@ -226,8 +226,8 @@ async function warnOfUnusedFiles({ dataDir }: ServerConfig, logger: Logger): Pro
   const unused = (await unusedDirectories()).filter((path) => path !== dataDir);
   if (unused.length === 0) return;
   const remedy =
-    'If the package name, or the name, peer address or temporary folder of this replica has ' +
-    'changed, replace temporary with a dataDir that names the directory that it used before. ' +
+    'If the option temporary, or the name, peer address or temporary folder of this replica has ' +
+    'changed, stop it, and move the directory that it used before to the path in dataDir. ' +
     'Do not delete directories that belong to other, stopped replicas or applications. ' +
     'A folder named set-aside-* may contain the only copy of some writes';
   logger.warn(

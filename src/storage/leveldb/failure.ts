@@ -2,6 +2,7 @@ import { asError, RaftkvError } from '../../lib/errors.js';
 import { StorageError } from '../../raft/errors.js';
 import { DamageError, DirectoryLockedError, UnreadableError } from '../errors.js';
 import { errorCode } from '../files.js';
+import { isMissing, lostError } from './presence.js';
 
 /**
  * Converts an error from the `level` package, LevelDB or the file system to a RaftkvError. `doing`
@@ -25,6 +26,7 @@ export function storageFailure(
   if (isRead && (code === 'EIO' || cause.message.includes('Input/output error'))) {
     return new UnreadableError(location, cause);
   }
+  if (!isRead && isMissing(cause)) return lostError(location);
   if (code === 'LEVEL_CORRUPTION' || (isRead && cause.message.includes('.ldb: Invalid argument'))) {
     return new DamageError(location, cause.message, undefined, { cause });
   }

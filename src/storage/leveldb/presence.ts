@@ -1,16 +1,18 @@
 import { readdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
+import type { Level } from 'level';
 import { StorageError } from '../../raft/errors.js';
 import { errorCode } from '../files.js';
-import type { BufferLevel } from './level-database.js';
 import { isWriteAheadLog } from './write-ahead-log.js';
+
+type Opened = Pick<Level, 'location' | 'status'>;
 
 /** Not every file system replaces a file or a link atomically, so a loss must be seen twice. */
 const SECOND_LOOK_MS = 100;
 
 interface OpenDatabase {
-  readonly level: BufferLevel;
+  readonly level: Opened;
   readonly lockId: string;
   readonly isLog: boolean;
 }
@@ -25,7 +27,7 @@ interface OpenDatabase {
 export class Presence {
   readonly #databases = new Map<string, OpenDatabase>();
 
-  async add(level: BufferLevel, isLog: boolean): Promise<void> {
+  async add(level: Opened, isLog: boolean): Promise<void> {
     this.#databases.set(level.location, { level, isLog, lockId: await lockIdOf(level) });
   }
 
@@ -53,7 +55,7 @@ async function isLost({ level, lockId, isLog }: OpenDatabase): Promise<boolean> 
   return isLog && !(await readdir(level.location)).some(isWriteAheadLog);
 }
 
-async function lockIdOf({ location }: BufferLevel): Promise<string> {
+async function lockIdOf({ location }: Opened): Promise<string> {
   const { dev, ino } = await stat(join(location, 'LOCK'), { bigint: true });
   return `${dev}:${ino}`;
 }

@@ -23,7 +23,7 @@ test('a member without data refuses options that would make it start alone', opt
   const cluster = await start(t, 1);
   await cluster.member('m1').terminate();
   const withData = again(cluster, cluster.member('m1'), /^--initial-cluster/);
-  withData.start(['--join=', '--allow-bootstrap=false']);
+  withData.start(['--allow-bootstrap=false']);
   await assertServes(withData);
   await assertRefused(await loseDisk(cluster, 'm1'), /--join is empty/, ['--join=']);
   const forbidden = ['--allow-bootstrap=false'];

@@ -60,7 +60,7 @@ test('a running client keeps its keys and leases, and writes nothing there', opt
     assert.equal((await old.get('own')).count, 1);
     assert.equal(Number((await old.leaseKeepAlive(lease)).TTL), 600);
   }
-  assert.equal((await founder.call(methods.range, { key: 'later' }))['kvs'], undefined);
+  assert.deepEqual((await founder.call(methods.range, { key: 'later' }))['kvs'], []);
 });
 
 test('a new client stays with the data that it has read', options, async (t) => {

@@ -217,6 +217,9 @@ test('the health service reports the member as a whole, and each change until a 
   const { stream, listener, seen } = watch(Buffer.alloc(0));
   health.setServing(false);
   assert.deepEqual(await call(client, CHECK, {}), { status: 'NOT_SERVING' });
+  // The encoding of gRPC's map from the empty name to NOT_SERVING.
+  const listed = await callRaw(client, '/grpc.health.v1.Health/List', Buffer.alloc(0));
+  assert.equal(listed.toString('hex'), '0a0412020802');
   listener?.onMessage(Buffer.from([0x0a, 0x7f]));
   health.setServing(true);
   assert.deepEqual(

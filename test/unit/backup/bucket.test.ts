@@ -47,7 +47,13 @@ test('a listing reads all pages, and repeats a request after a status 5xx', asyn
 const errorOf = (code: string) => `<Error><Code>${code}</Code></Error>`;
 
 test('a request is repeated after a timeout or throttling, but not after a refusal', async (t) => {
-  for (const code of ['RequestTimeout', 'ExpiredToken', 'RequestLimitExceeded']) {
+  for (const code of [
+    'RequestTimeout',
+    'ExpiredToken',
+    'RequestLimitExceeded',
+    'ClientDisconnect',
+    'BadDigest',
+  ]) {
     const { bucket } = await scripted(t, [400, errorOf(code)], [200, page('a.db')]);
     assert.equal((await bucket.list()).length, 1, code);
   }

@@ -7,6 +7,7 @@ import {
   openSync,
   readdirSync,
   rmSync,
+  writeFileSync,
 } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { createServer } from 'node:net';
@@ -128,6 +129,15 @@ test('reports a member that cannot start', { skip }, async () => {
   const cluster = dev(['--members=1', '--fresh'], { env: { RAFTKV_LOG_LEVEL: 'loud' } });
   assert.equal(await cluster.ended, 1);
   assert.match(cluster.stderr, /^Error: n1 did not start: .*loud/);
+  assert.doesNotMatch(cluster.stderr, /--fresh/);
+});
+
+test('suggests --fresh if the data is the cause', { skip }, async () => {
+  mkdirSync(join(folder, 'n1'), { recursive: true });
+  writeFileSync(join(folder, 'n1', 'member.meta'), 'damaged');
+  const cluster = dev(['--members=1'], { env: { ETCD_PASSWORD: 'of a client' } });
+  assert.equal(await cluster.ended, 1);
+  assert.match(cluster.stderr, /member.meta.*add --fresh/);
 });
 
 test('stops its members after an error', { skip }, async () => {

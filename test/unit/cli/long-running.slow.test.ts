@@ -236,6 +236,26 @@ test('kill -9 of lock ends the processes that have survived SIGTERM', { skip }, 
   assert.equal(await holder.ended, 'SIGKILL');
 });
 
+test(
+  'the watchdog of lock gets no variable for its shell',
+  { skip: skip || needs('/proc').skip },
+  async () => {
+    // With TMOUT, the `read` of bash gives up, and the watchdog would end the command.
+    const script = 'echo "working with $TMOUT"; exec sleep 60';
+    const holder = start(['lock', 'tmout', 'sh', '-c', script], undefined, { TMOUT: '1' });
+    await holder.said(/working with 1/);
+    const children = readFileSync(`/proc/${holder.pid}/task/${holder.pid}/children`, 'utf8');
+    const environments = children
+      .trim()
+      .split(' ')
+      .map((pid) => readFileSync(`/proc/${pid}/environ`, 'utf8'));
+    assert.doesNotMatch(
+      environments.find((text) => text.includes('ENDER=')) ?? assert.fail(),
+      /TMOUT/,
+    );
+  },
+);
+
 test('passwords vanish from the process list', { skip: skip || needs('/proc').skip }, async () => {
   for (const args of [
     ['--user', 'alice:hunter2', 'put', 'k'],

@@ -7,8 +7,12 @@ import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import { loadAllCommands } from '../../../src/cli/commands/index.js';
+import { joiningSettings } from '../../../src/cli/commands/member.js';
 import { acceptedFlags } from '../../../src/cli/globals.js';
+import { FLAGS } from '../../../src/config/flags.js';
+import { environmentName } from '../../../src/config/options.js';
 import { type EmbeddedNode, startNode } from '../../../src/index.js';
+import { freePort } from '../../system/cluster/ports.js';
 import { command, type Surroundings } from './in-process.js';
 
 const commands = await loadAllCommands();
@@ -130,13 +134,68 @@ test('no flag takes an empty value, but an empty variable counts as unset', asyn
   await printed(['put', 'k', ''], '', { RAFTKV_USER: '', ETCDCTL_CACERT: '' });
 });
 
-test('a flag that protects the data of a member cannot be empty, but its variable can', async () => {
+test('a flag that names a file, a folder or a peer cannot be empty, but its variable can', async () => {
   const check = ['config', 'check', `--data-dir=${join(folder, 'other')}`];
-  const files = ['backup-key-file', 'initial-root-password-file', 'peer-secret-file'];
-  for (const flag of [...files, 'tls-dir', 'data-dir']) {
+  const naming =
+    /-(file|dir)$|allowed|^(join|initial-cluster|discovery-srv|restore-from|audit-log)$/;
+  for (const flag of FLAGS.filter((one) => naming.test(one))) {
     await assertRefused([...check, `--${flag}`, ''], new RegExp(`--${flag} is empty`));
+    await printed(check, '', { [environmentName(flag)]: '' });
   }
-  await printed([...check, '--cert-file=', '--wal-dir='], '', { RAFTKV_BACKUP_KEY_FILE: '' });
+  await printed([...check, '--cors=', '--listen-metrics-urls=', '--feature-gates=']);
+});
+
+test('repeated endpoints and feature gates add up, and a later URL replaces an earlier', async () => {
+  const [dead, alive] = [
+    `--endpoints=127.0.0.1:${await freePort()}`,
+    `--endpoints=${node.clientUrls[0]}`,
+  ];
+  for (const args of [
+    ['endpoint', 'health', dead, alive],
+    [dead, 'endpoint', 'health', alive],
+  ]) {
+    await assertRefused(args, /is unhealthy/);
+  }
+  const gates = ['InitialCorruptCheck', 'CompactHashCheck'].map(
+    (gate) => `--feature-gates=${gate}=true`,
+  );
+  const urls = [1, 2].map((port) => `--listen-client-urls=http://127.0.0.1:${port}`);
+  const text = await printed(['config', 'print', '--changed', ...gates, ...urls]);
+  assert.match(text, /^initial-corrupt-check: true[^]*^compact-hash-check-enabled: true/m);
+  assert.match(text, /^listen-client-urls: http:\/\/127.0.0.1:2 /m);
+});
+
+test('member add prints where to listen, and config check no IDs for that member', async () => {
+  const port = await freePort();
+  const text = await printed([
+    'member',
+    'add',
+    'n2',
+    '--learner',
+    `--peer-urls=http://127.0.0.1:${port}`,
+  ]);
+  await printed(['member', 'remove', /^Member +(\w+)/.exec(text)?.[1] ?? '']);
+  assert.match(text, RegExp(`^RAFTKV_LISTEN_PEER_URLS="http://127.0.0.1:${port}"$`, 'm'));
+  const remote = joiningSettings(
+    'n2',
+    { ID: 1n, peerURLs: ['https://h2:2380', 'http://[fd00::2]:1'] },
+    [],
+  );
+  assert.equal(remote['RAFTKV_LISTEN_PEER_URLS'], 'https://0.0.0.0:2380,http://[::]:1');
+  const check = ['config', 'check', '--name=n2', `--data-dir=${join(folder, 'other')}`];
+  assert.match(await printed(check), /^ok: member n2 \(\w+\) in cluster/);
+  const joining = await printed([...check, '--initial-cluster-state=existing']);
+  assert.equal(joining, 'ok: member n2 will join a cluster\n');
+});
+
+test('the help has the same headings in each locale', async () => {
+  assert.equal(await printed(['--help'], '', { LC_ALL: 'zh_CN.UTF-8' }), await printed(['--help']));
+});
+
+test('txn refuses what follows its three lists, but accepts empty lines there', async () => {
+  await assertRefused(['txn'], /`put b 2` follows the end/, '\nput a 1\n\n\nput b 2\n\n');
+  assert.equal(await printed(['get', 'a']), '');
+  await printed(['txn'], `${txnOf('put k v')}\n \n`);
 });
 
 test('the snapshot commands refuse an empty location', async () => {
@@ -163,11 +222,10 @@ test('txn reads its input as editors save it, and put keeps the exact bytes', as
   }
 });
 
-test('txn reads input that arrives byte by byte, and does not wait for its end', async () => {
+test('txn reads input that arrives byte by byte', async () => {
   for (const saved of savedForms(`version("none") = "0"\n${txnOf('put slow é😀')}`)) {
     const trickle = async function* () {
       for (const byte of saved) yield await setImmediate(Buffer.of(byte));
-      await new Promise(() => undefined);
     };
     assert.equal(await printed(['txn'], trickle()), 'SUCCESS\n\nOK\n');
     assert.equal(await valueOf('slow'), 'é😀');
@@ -235,7 +293,12 @@ test('a new password cannot be empty, and is read as editors save it', async () 
   await printed(['auth', 'enable']);
   const asRoot = { RAFTKV_USER: 'root:secret' };
   await printed(['user', 'grant-role', 'admin', 'root'], '', asRoot);
-  await printed(['auth', 'status', '--user=admin: pä:ss ']);
+  await printed(['auth', 'status', '--user=admin:pä:ss']);
+  // A password that has white space around it, from another client or release, keeps working.
+  await printed(['user', 'add', 'spaced: pw '], '', asRoot);
+  await printed(['auth', 'status', '--user=spaced'], ' pw \n');
+  await printed(['auth', 'status', '--user=spaced'], '', { RAFTKV_PASSWORD: ' pw ' });
+  await assertRefused(['auth', 'status', '--user=spaced:pw'], /authentication failed/);
   const [, withMark = '', utf16 = ''] = savedForms('wört\n');
   await printed(['user', 'add', 'alice'], withMark, asRoot);
   await printed(['auth', 'status', '--user=alice:wört']);

@@ -6,9 +6,13 @@ import { type AddressInfo, createServer as createTcpServer, type Server } from '
 import { test, type TestContext } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import * as grpc from '@grpc/grpc-js';
+import { toStatus } from '../../../src/api/errors.js';
+import { ChannelError } from '../../../src/client/channel.js';
 import { toClientError } from '../../../src/client/errors.js';
 import { GrpcChannel } from '../../../src/client/grpc-channel.js';
 import { RemoteClient } from '../../../src/client/remote-client.js';
+import { noSpace } from '../../../src/kv/alarms.js';
+import { silentLogger } from '../../../src/lib/logger.js';
 import { KVService } from '../../../src/rpc/generated/etcdserverpb.js';
 import { serve } from '../api/server.js';
 
@@ -159,4 +163,13 @@ test('a write survives a keepalive ping that becomes due after a GOAWAY', async 
   await sleep(20);
   stream.respond({ 'grpc-status': 3, 'grpc-message': 'arrived' }, { endStream: true });
   await answered;
+});
+
+test('a write that exceeds the quota may be applied, unless raftkv says that it was not', () => {
+  const { code, message, detail } = toStatus(noSpace(), silentLogger);
+  const maybeApplied = (error: ChannelError, isWrite: boolean) =>
+    toClientError(error, '', isWrite).maybeApplied;
+  assert.equal(maybeApplied(new ChannelError(code, message, detail), true), false);
+  assert.equal(maybeApplied(new ChannelError(code, message, ''), true), true);
+  assert.equal(maybeApplied(new ChannelError(code, message, ''), false), false);
 });

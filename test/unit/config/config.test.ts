@@ -153,15 +153,14 @@ test('reads YAML and JSON files, including etcd configuration files', async () =
   assert.deepEqual([peerTls.isAuto, peerTls.allowed.commonNames], [true, ['x']]);
 });
 
-test('accepts the files of etcd that have obsolete keys, unknown keys and YAML 1.1', async () => {
+test('accepts the files of etcd that have obsolete keys and YAML 1.1', async () => {
   const { config, warnings } = await loadFile(
     [
       'Name: pg1',
       'enable-v2: true',
       'debug: true',
       'log-package-levels: etcdserver=DEBUG',
-      'managed-by: ansible',
-      'election-timeout: 2000',
+      'election-timeout:',
       'election-timeout: 3000',
       'wal-dir: ~',
       'pre-vote: No',
@@ -180,16 +179,7 @@ test('accepts the files of etcd that have obsolete keys, unknown keys and YAML 1
   );
   assert.deepEqual(
     warnings.map((warning) => /yaml:\d+: (?:\S+: )??([\w-]+):? [a-z]+ /.exec(warning)?.[1]),
-    [
-      'managed-by',
-      'election-timeout',
-      'enable-v2',
-      'debug',
-      'log-package-levels',
-      'snapshot-count',
-      'ca-file',
-      undefined,
-    ],
+    ['enable-v2', 'debug', 'log-package-levels', 'snapshot-count', 'ca-file', undefined],
   );
   assert.match(warnings.at(-1) ?? '', /listen-peer-urls .* is not encrypted/);
   assert.deepEqual(
@@ -230,21 +220,37 @@ test('keeps text values of a file that look like numbers, also through a YAML al
   );
 });
 
+test('accepts the keys of etcd 3.7 that have no flag', async () => {
+  const { config } = await loadFile(
+    'grpc-additional-server-options: []\nsocket-options: {reuse-port: true}\n' +
+      'client-transport-security: {allowed-cn: [app], skip-client-san-verification: true}\n',
+  );
+  assert.deepEqual(config.clientTls.allowed.commonNames, ['app']);
+});
+
 test('rejects each invalid file with its line', async () => {
   for (const [content, expected] of [
     ['name: a\n\nnmae: b\n', /yaml:3: nmae: unknown key; did you mean name\?$/],
-    ['name: a\nname: b\n', /yaml:2: name contradicts .*yaml:1: name; remove one of them$/],
+    ['name: a\nname: b\n', /yaml:2: name repeats .*yaml:1: name; remove one of them$/],
     ['consol: off\n', /unknown key; did you mean console\?$/],
     ['hearbeat-interval: 200\n', /unknown key; did you mean heartbeat-interval\?$/],
     ['voter: 5\n', /unknown key; did you mean voters\?$/],
     ['data_dir: /x\n', /unknown key; did you mean data-dir\?$/],
     ['client-transport-securty:\n  cert-file: /x\n', /securty: unknown key/],
     ['etcd:\n  client-cert-auth: true\n', /etcd: unknown key/],
-    ['x: &base {log-level: debug}\n<<: *base\n', /<<: unknown key/],
-    ['client-transport-security:\n  allowed-cn: [app]\n', /allowed-cn: unknown key/],
+    ['x: &base {log-level: debug}\n<<: *base\n', /x: unknown key/],
+    ['db-host: a\n', /db-host: unknown key/],
+    ['log-level: info\nlog-level: info\n', /yaml:2: log-level repeats/],
+    ['', /sets no option/],
+    ['# name: a\nwal-dir:\n', /sets no option/],
+    ['name:\u00a0a\nzone: b\n', /yaml:1: invalid YAML .*column 6 has the character U\+00A0$/],
+    ['name:\u00a0a\n', /expected a map .*U\+00A0$/],
+    ['name: a\n\u00a0\u00a0zone: b\n', /unknown key; column 1 has the character U\+00A0$/],
+    ['name: a\rzone: b\r', /column 8 has the character U\+000D$/],
+    ['name: a\r\nzone: @b\r\n', /yaml:2: invalid YAML .*stopped at "@" \(U\+0040\)$/],
     [
       'peer-transport-security:\n  client-cert-auth: true\n  peer-client-cert-auth: false\n',
-      /peer-client-cert-auth contradicts/,
+      /peer-client-cert-auth repeats/,
     ],
     ['peer-cert-allowed-cn: ","\n', /"," has only empty entries/],
     ['proxy: on\n', /proxy is not supported/],

@@ -39,7 +39,7 @@ test('a member that needs peers must protect its peer port, or open it explicitl
     `${REMOTE} --tls-dir=d`,
     `${REMOTE} --peer-secret-file=s --peer-secret-optional`,
   ]) {
-    await assert.rejects(load(line), /the image does not open a peer port.*CHANGELOG/, line);
+    await assert.rejects(load(line), /the image does not open a peer port/, line);
   }
   for (const more of ['--listen-peer-urls=http://0.0.0.0:2380', '--peer-secret-file=s']) {
     assert.match((await load(`${REMOTE} ${more}`)).listens, / http:\/\/0.0.0.0:2380$/);

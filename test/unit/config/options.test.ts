@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
-import { isBooleanFlag } from '../../../src/config/flags.js';
+import { isBooleanFlag, isNeverEmpty } from '../../../src/config/flags.js';
 import { boolean } from '../../../src/config/option.js';
 import {
   currentName,
@@ -186,7 +186,7 @@ test('accepts every flag of etcd with its default', async () => {
   for (const [flag, value] of etcdFlags) {
     const isBoolean = isBooleanFlag(flag);
     assert.ok(isBoolean !== undefined, `--${flag} is unknown`);
-    if (value === undefined && !isBoolean) continue;
+    if (value === undefined ? !isBoolean : value === '' && isNeverEmpty(flag)) continue;
     const { warnings } = await load(value === undefined ? `--${flag}` : `--${flag}=${value}`);
     const others = warnings.filter((warning) => !warning.startsWith(`--${flag} has no effect: `));
     assert.deepEqual(others, [], flag);

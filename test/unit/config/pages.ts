@@ -18,7 +18,7 @@ export function optionReference(): string {
   ].join('');
 }
 
-/** The text of config/raftkv.example.yaml: every key with its default, commented out. */
+/** The text of config/raftkv.example.yaml: every key with its default. A file must set one. */
 export function exampleFile(): string {
   return [
     '# All options of `raftkv server` with their defaults. Uncomment the options to change.',
@@ -30,7 +30,7 @@ export function exampleFile(): string {
     ...[...groupBy(optionList, ({ group }) => group)].flatMap(([group, members]) => [
       `\n# ---- ${group} ----`,
       ...members.map(({ flag, defaultText, help }) =>
-        `\n# ${help}\n# ${flag}: ${yamlOf(defaultText)}`.trimEnd(),
+        `\n# ${help}\n${flag === 'log-level' ? '' : '# '}${flag}: ${yamlOf(defaultText)}`.trimEnd(),
       ),
     ]),
     '',

@@ -17,41 +17,17 @@ const load = (args: string[], environment = {}) =>
   loadConfig({ args, environment, stderrIsTerminal: false });
 
 const MISTAKES = [
-  ['data\r', /carriage return/],
-  ['volume\r/data', /carriage return/],
-  ['data\n', /line break/],
-  ['donn\ufffdes', /as UTF-8/],
-  ['data ', /a space/],
-  ['data\u00a0', /a space/],
-  [' data', /a space/],
-  ['volume /data/', /a space/],
-  ['"data"', /quotation marks/],
-  ["'data'", /quotation marks/],
-  ['\u201cdata\u201d', /quotation marks/],
-  ['data"', /quotation marks/],
-  ['~/data', /only a shell expands/],
-  ['$HOME/data', /variable/],
-  ['$data', /variable/],
-  ['volume/${NAME}', /variable/],
-  ['volume/member-$(POD_NAME)', /variable/],
-  ['volume/$HOSTNAME', /variable/],
-  ['volume/member-$HOSTNAME', /variable/],
-  ['%APPDATA%/data', /variable/],
-  ['volume/member-%COMPUTERNAME%', /variable/],
-  ['data # the volume', /has a comment/],
-  ['data # see /etc/fstab', /has a comment/],
-  ['\u202adata', /invisible character/],
-  ['data\u200b', /invisible character/],
-] as const;
+  ...['data\r', 'volume\r/data', 'data\n', 'data ', 'data\u00a0', ' data', '\ufeffdata'],
+  ...['"data"', "'data'", 'data"', 'volume/"data"/n1', '`pwd`/data', '~/data'],
+  ...['$HOME/data', 'x/$HOME', 'x/$home', 'volume/${NAME}', 'volume/member-$(POD_NAME)'],
+  ...['%APPDATA%/data', 'volume/member-%COMPUTERNAME%', 'data # the volume', 'data #n1'],
+];
 
-test('a data directory with the syntax of a shell is refused with the cause', async () => {
-  for (const [path, cause] of MISTAKES) {
-    await assert.rejects(load([], { RAFTKV_DATA_DIR: path }), (error: Error) => {
-      assert.ok(error.message.startsWith(`RAFTKV_DATA_DIR: the path ${JSON.stringify(path)} `));
-      assert.match(error.message, cause);
-      return true;
-    });
-    await assert.rejects(startNode({ dataDir: path }), { code: 'CONFIG_INVALID', message: cause });
+test('a data directory with the syntax of a shell is refused', async () => {
+  const message = /does not exist, and has ".+", which only a shell removes or expands/;
+  for (const path of MISTAKES) {
+    await assert.rejects(load([], { RAFTKV_DATA_DIR: path }), { message });
+    await assert.rejects(startNode({ dataDir: path }), { code: 'CONFIG_INVALID', message });
   }
   assert.deepEqual(readdirSync(folder), []);
 });
@@ -94,10 +70,10 @@ test('the paths of commands are checked', async () => {
 });
 
 test('unusual names are accepted, and so is any path that exists', async () => {
-  const existing = ['~/data', '$HOME/data', "'data'", ' data', 'volume/${NAME}'];
+  const existing = ['~/data', '$HOME/data', "'data'", ' data', 'volume/${NAME}', 'disk #2'];
   for (const path of existing) mkdirSync(path, { recursive: true });
-  const unusual = ['my data', "james'/data", 'data~', 'RUNNER~1/c$/50%', './~data', './$data'];
-  unusual.push('disk #2', 'C# data', 'caf%C3%A9%EF%BB', 'a\u200cb');
+  const unusual = ['my data', "james'/data", 'data~', 'RUNNER~1/c$/50%', './~data'];
+  unusual.push('disk #2/new', 'C# data', 'caf%C3%A9%EF%BB', 'a\u200cb');
   for (const path of [...existing, ...unusual, join(folder, 'volume/${NAME}/new')]) {
     assert.equal((await load([`--data-dir=${path}`])).config.dataDir, path);
   }

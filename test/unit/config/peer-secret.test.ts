@@ -58,22 +58,30 @@ test('reads one secret, or two while it is being replaced', async () => {
   assert.throws(() => createPeerSecret(made), /EEXIST/);
 });
 
-test('a comment is never a secret', async () => {
-  const words = 'The secret of the production cluster';
-  const remarks = ['#', '//', ';', ' *', '<!--', 'REM'].map((mark) => `${mark} ${words}`);
-  const rules = ['/'.repeat(40), '-'.repeat(40), '='.repeat(40), `/${'*'.repeat(40)}/`];
-  for (const comment of [...remarks, ...rules, '# new', ` #${next}`]) {
+test('only # begins a comment, and any other line must be a secret', async () => {
+  const title = 'Peer secret of the production cluster';
+  for (const comment of [`# ${title}`, '#'.repeat(40), ` #${next}`]) {
     assert.deepEqual(await read(authority.write('both', `${comment}\n${old}\n`)), [old]);
-    await assert.rejects(read(authority.write('only', comment)), /has only comments.*CHANGELOG/);
+    await assert.rejects(read(authority.write('only', comment)), /has no secret/);
   }
-  await assert.rejects(read(authority.write('after', `changeme # ${words}`)), /of 8 characters/);
-  const inCode = { peerSecret: `# ${words}`, peerSecretFile: null, peerSecretOptional: false };
-  await assert.rejects(openPeerSecret(inCode, silentLogger), /cluster.secret has only comments/);
+  for (const line of [title, `// ${title}`, '-'.repeat(40), `${next} # new`, `${next}\u00a0x`]) {
+    await assert.rejects(
+      read(authority.write('other', `${old}\n${line}`)),
+      ({ message }: Error) => {
+        assert.match(message, /: line 2 is not a secret/);
+        return !message.includes(line);
+      },
+    );
+  }
+  const inCode = { peerSecret: title, peerSecretFile: null, peerSecretOptional: false };
+  await assert.rejects(openPeerSecret(inCode, silentLogger), /cluster.secret: line 1 is not/);
 });
 
-test('a secret may contain spaces and the characters that begin comments', async () => {
-  const marked = ['//', '--', ';', '*', 'a#', 'REMOTE '].map((start) => start + old);
-  for (const secret of [...marked, `a b ${old} # c`, 'пароль'.repeat(6)]) {
+test('a secret may contain any characters but white space', async () => {
+  for (const secret of [
+    ...['//', '--', ';', 'a#'].map((start) => start + old),
+    'пароль'.repeat(6),
+  ]) {
     assert.deepEqual(await read(authority.write('unusual', secret)), [secret]);
   }
 });
@@ -81,7 +89,7 @@ test('a secret may contain spaces and the characters that begin comments', async
 test('rejects a file without a good secret, and says how to create one', async () => {
   const cases: [string, RegExp][] = [
     [join(authority.folder, 'missing'), /^--peer-secret-file \S+missing does not exist$/],
-    [authority.write('empty', '\n'), /is empty; create a secret with: openssl rand -hex 32$/],
+    [authority.write('empty', '\n'), /has no secret; create one with: openssl rand -hex 32$/],
     [
       authority.write('short', `${old}\nhunter2`),
       /has a secret of 7 characters, expected at least 32; create one with/,

@@ -54,8 +54,9 @@ test('the type of the option server of startNode is up to date', () => {
 test('the example file with every key uncommented is accepted and changes nothing', async () => {
   const uncommented = exampleFile()
     .split('\n')
-    .filter((line) => /^# [a-z-]+:( |$)/.test(line))
-    .map((line) => line.slice(2));
+    .filter((line) => /^(# )?[a-z-]+:( |$)/.test(line))
+    .map((line) => line.replace(/^# /, ''));
+  assert.deepEqual(await load('--config-file', join(folder, 'raftkv.example.yaml')), await load());
   assert.equal(uncommented.length, optionKeys.length);
   const scratch = mkdtempSync(join(tmpdir(), 'raftkv-example-'));
   try {

@@ -1,19 +1,15 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { acceptedFlags } from '../../../src/cli/globals.js';
+import { globalFlags } from '../../../src/cli/globals.js';
 import { environmentName } from '../../../src/config/options.js';
 import { loadConfig } from './load.js';
 
 const load = (environment: Record<string, string>) =>
   loadConfig({ args: [], environment, stderrIsTerminal: false });
 
-test('an unknown variable about security or the data directory stops the start', async () => {
-  const names = `ETCD_ROOT_PASSWORD RAFTKV_INITIAL_ROOT_PASSWORD RAFTKV_ROOT_PASS RAFTKV_ROOT_PWD
-    RAFTKV_SERVICE_PASSWORD RAFTKV_AUTH RAFTKV_ENABLE_AUTHENTICATION RAFTKV_REQUIRE_LOGIN
-    RAFTKV_PEER_SECRET RAFTKV_TLS RAFTKV_USE_SSL RAFTKV_HTTPS RAFTKV_TLS_PORT RAFTKV_TLS_CERT
-    ETCD_CA RAFTKV_KEYFILE RAFTKV_BACKUP_KEY RAFTKV_CRL_FILE RAFTKV_TSL_DIR RAFTKV_JWT_KEY
-    RAFTKV_DATADIR ETCD_DATA RAFTKV_DATA_PATH RAFTKV_DTAA_DIR RAFTKV_DIR RAFTKV_STORAGE_PATH
-    RAFTKV_WAL RAFTKV_CONFIG ETCD_CONF_FILE`;
+test('an unknown variable of raftkv stops the start', async () => {
+  const names = `RAFTKV_INITIAL_ROOT_PASSWORD RAFTKV_SERVICE_PASSWORD RAFTKV_TLS_PORT RAFTKV_DATADIR
+    RAFTKV_BACKUP_DIRECTORY RAFTKV_DB_HOST RAFTKV_URL`;
   for (const name of names.split(/\s+/)) {
     await assert.rejects(load({ [name]: 'hunter2' }), (error: Error) => {
       assert.match(error.message, RegExp(`^unknown environment variable ${name}\\b`));
@@ -43,17 +39,16 @@ test('the variables of Services in Kubernetes are ignored', async () => {
 });
 
 test('no variable of the command line stops the start', async () => {
-  const ofServer = /^(data-dir|discovery-srv|max-request-bytes)/;
-  for (const flag of Object.keys(acceptedFlags).filter((name) => !ofServer.test(name))) {
+  const ofServer = /^discovery-srv/;
+  for (const flag of Object.keys(globalFlags).filter((name) => !ofServer.test(name))) {
     const { warnings } = await load({ [environmentName(flag, 'ETCDCTL')]: 'x' });
     assert.deepEqual(warnings, []);
     await load({ [environmentName(flag)]: 'x' });
   }
 });
 
-test('any other unknown variable causes a warning', async () => {
-  const names = `RAFTKV_URL RAFTKV_HOST RAFTKV_HOME RAFTKV_LOG_DIR RAFTKV_IMAGE RAFTKV_KEY_PREFIX
-    RAFTKV_CACHE RAFTKV_AUTHOR ETCD_BYPASS_PROXY ETCD_DOWNLOAD_URL ETCD_METADATA ETCD_ENDPOINTS`;
+test('an unknown variable of etcd causes a warning', async () => {
+  const names = 'ETCD_TLS_ENABLED ETCD_PASSWORD ETCD_DATA ETCD_DOWNLOAD_URL ETCD_ENDPOINTS';
   for (const name of names.split(/\s+/)) {
     assert.match((await load({ [name]: 'x' })).warnings.join(), /^unknown environment variable/);
   }

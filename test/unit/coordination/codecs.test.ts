@@ -86,10 +86,34 @@ test('a schema checks every value that is read, and fills in its defaults', asyn
   await assert.rejects(flags.get('bad'), error);
   await assert.rejects(flags.list(''), error);
   await assert.rejects(flags.txn({ then: [{ get: 'bad' }] }), error);
-  await assert.rejects(flags.watch('', { from: 'snapshot' })[Symbol.asyncIterator]().next(), error);
   assert.deepEqual(await flags.keys(''), ['bad', 'good']);
   await using map = await flags.mirror('', { onUnreadable: () => undefined });
   assert.deepEqual([[...map.keys()], [...map.unreadable.keys()]], [['good'], ['bad']]);
+});
+
+test('a watch reports a value that it cannot decode, and continues', async () => {
+  const { cluster, join } = await world();
+  const values = join().coordinator.namespace('n/', { codec: json() });
+  for (const value of ['1', '{', '2']) await cluster.client.put('n/k', value);
+  await cluster.client.put('n/bad', '{');
+  const skipped: unknown[] = [];
+  const onUnreadable = ({ key, revision }: CoordinationError) => skipped.push([key, revision]);
+  const seen = [];
+  for await (const event of values.watch('k', { from: 2, withPrevious: true, onUnreadable })) {
+    if (event.type === 'put') seen.push([event.value, event.previous]);
+    if (seen.length === 2) break;
+  }
+  assert.deepEqual(seen, [
+    [1, undefined],
+    [2, undefined],
+  ]);
+  for await (const { type } of values.watch('', { from: 'snapshot', onUnreadable })) {
+    if (type === 'synced') break;
+  }
+  assert.deepEqual(skipped, [
+    ['k', 3],
+    ['bad', 5],
+  ]);
 });
 
 test('a write can omit the fields that have defaults, and stores them', async () => {

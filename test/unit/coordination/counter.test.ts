@@ -22,14 +22,15 @@ test('a counter expires after the TTL of the add that created it', async () => {
   assert.deepEqual([await cluster.keys(), cluster.leases.size], [[], 0]);
 });
 
-test('ttlMs does not make an existing counter expire', async () => {
-  const { clock, cluster, join } = await world();
+test('ttlMs gives an expiry to a counter that has none', async () => {
+  const { clock, join } = await world();
   const total = join().coordinator.counter('total');
-  await total.add();
-  await total.add(1, MINUTE);
-  assert.equal(cluster.leases.size, 0);
-  await clock.run(120_000);
+  await total.add(-1);
+  assert.equal(await total.add(3, MINUTE), 2);
+  await clock.run(59_000);
   assert.equal(await total.get(), 2);
+  await clock.run(9_000);
+  assert.equal(await total.get(), 0);
   await assert.rejects(total.add(1, { ttlMs: 0 }), { code: 'COORDINATION_BAD_ARGUMENT' });
 });
 

@@ -78,6 +78,7 @@ test('json() refuses what JSON would change, at any depth', async () => {
     /x/,
     new Hidden(),
     Uint8Array.of(1),
+    Buffer.of(1),
     new ArrayBuffer(1),
     new URLSearchParams('a=1'),
     [1].values(),
@@ -110,6 +111,9 @@ test('json() stores dates, toJSON, instances with fields, and omits undefined fi
   class Point {
     x = 1;
   }
+  class Options {
+    declare color?: string;
+  }
   class Tags extends Set<string> {
     toJSON(): string[] {
       return [...this];
@@ -118,8 +122,8 @@ test('json() stores dates, toJSON, instances with fields, and omits undefined fi
   const kept: unknown[] = [
     new Date(0),
     new URL('http://a/'),
-    Buffer.of(1),
     new Point(),
+    new Options(),
     new Tags('a'),
     HALF_A_PAIR,
     { a: undefined },
@@ -153,6 +157,32 @@ test('update fails without writing if it would round a number', async () => {
       assert.ok(await values.get('k'));
     }
   }
+});
+
+test('update fails without writing if the schema has dropped a field', async () => {
+  const { cluster, join } = await world();
+  const change = async (schema: z.ZodType<object>, stored: string) => {
+    await cluster.client.put('k', stored);
+    await join()
+      .coordinator.namespace('', { codec: json(schema) })
+      .update('k', (old) => ({ ...old, n: 2 }));
+    return cluster.valueOf('k');
+  };
+  const fields = {
+    n: z.number().default(0),
+    rules: z.array(z.object({ id: z.number() })).optional(),
+  };
+  for (const [stored, path] of [
+    ['{"n":1,"owner":"a"}', 'owner'],
+    ['{"rules":[{"id":1},{"id":2,"note":{}}]}', 'rules.1.note'],
+    ['{"constructor":1}', 'constructor'],
+  ] as const) {
+    const message = RegExp(`: ${path}: the schema drops this field.*z.looseObject`);
+    await assert.rejects(change(z.object(fields), stored), { ...BAD_VALUE, key: 'k', message });
+    assert.equal(await cluster.valueOf('k'), stored);
+  }
+  assert.equal(await change(z.object(fields), '{}'), '{"n":2}');
+  assert.equal(await change(z.looseObject(fields), '{"n":1,"owner":"a"}'), '{"n":2,"owner":"a"}');
 });
 
 test('update accepts numbers that keep their value, and digits in strings', async () => {

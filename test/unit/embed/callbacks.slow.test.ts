@@ -20,7 +20,7 @@ for (const [ending, write] of Object.entries({ throws: fail, rejects: async () =
     const starting = startNode({
       listenPeerUrls: [`http://127.0.0.1:${await freePort()}`],
       cluster: { discover, secret: 'a secret that is long enough for this test' },
-      temporary: true,
+      temporary: 'test',
       logger: { info: write as () => void, warn: fail, error: fail },
       signal: stop.signal,
     });

@@ -28,7 +28,7 @@ async function assertFails(line: readonly string[], message: RegExp): Promise<vo
 async function startReplica(url: string, discover: string): Promise<EmbeddedNode> {
   const cluster = { discover, voters: 1 };
   const name = `replica-${new URL(url).port}`;
-  const options = { name, cluster, temporary: true, listenPeerUrls: [url] };
+  const options = { name, cluster, temporary: 'test', listenPeerUrls: [url] };
   const node = await startNode({ ...options, logger: silentLogger });
   atEnd(() => node.close());
   await node.ready();

@@ -24,7 +24,7 @@ const hasFiles = (options: NodeOptions) =>
   existsSync(temporaryDirectory(nodeConfig(options).config));
 
 function replicaAt(url: string, discover: readonly string[], voters = 3): NodeOptions {
-  return { ...QUICK, listenPeerUrls: [url], cluster: { discover, voters }, temporary: true };
+  return { ...QUICK, listenPeerUrls: [url], cluster: { discover, voters }, temporary: 'test' };
 }
 
 async function threeReplicas(): Promise<Three<NodeOptions>> {

@@ -63,7 +63,7 @@ for (const [name, squat] of Object.entries(SQUATTERS)) {
   test(`a temporary replica avoids ${name}, even after that directory is gone`, need, async () => {
     const TMPDIR = folder();
     const squatted = join(TMPDIR, `raftkv-${process.geteuid?.()}`);
-    const options = { temporary: true, cluster: { discover: await freeUrl(), voters: 1 } };
+    const options = { temporary: 'test', cluster: { discover: await freeUrl(), voters: 1 } };
     squat(squatted);
     await application(options, { TMPDIR }, 'process.exit();');
     assert.deepEqual(readdirSync(squatted), []);

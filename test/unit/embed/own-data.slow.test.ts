@@ -2,11 +2,9 @@
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { mkdirSync, renameSync, writeFileSync } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { join } from 'node:path';
 import { afterEach, test } from 'node:test';
 import { pathToFileURL } from 'node:url';
-import { startNode } from '../../../src/index.js';
-import { silentLogger } from '../../../src/lib/logger.js';
 import { readProjectFile, run } from '../../support/programs.js';
 import { installExample } from '../../system/week/service.js';
 import { Running } from '../cli/processes.js';
@@ -50,92 +48,45 @@ test('the example of the README keeps its data when all replicas stop and lose T
   assert.deepEqual(await playRound('2'), kept);
 });
 
-interface Release {
-  /** The name in package.json. */
-  readonly name?: string;
-  /** Default: a new folder. */
-  readonly root?: string;
-  readonly script?: string;
-  readonly secret?: string;
-  readonly discover?: string | readonly string[];
-}
-
-/**
- * Deploys a program, and runs it as the only temporary replica at `url`.
- * Returns the label of the run that has first stored something in the data that it finds.
- */
-async function deploy(url: string, label: string, release: Release): Promise<string> {
-  const { name, script = 'dist/main.mjs', secret, discover = url, root = folder() } = release;
-  const cluster = { discover, secret, voters: 1 };
-  const options = { name: 'host', temporary: true, cluster, server: QUICK };
-  const path = join(root, script);
-  mkdirSync(dirname(path), { recursive: true });
-  writeFileSync(join(dirname(path), 'package.json'), '{ "type": "module" }');
-  writeFileSync(join(root, 'package.json'), JSON.stringify({ name }));
+/** Runs a new script as the only replica at `url`. Returns who first stored the data it finds. */
+async function deploy(url: string, label: string, temporary: string, secret = SECRET) {
+  const cluster = { discover: url, secret, voters: 1 };
+  const path = join(folder(), `${label}.mjs`);
   const program = `
     import { startNode } from '${LIBRARY}';
-    const node = await startNode(${JSON.stringify(options)});
+    const node = await startNode(${JSON.stringify({ name: 'host', temporary, cluster, server: QUICK })});
     await node.ready();
     const coordinator = node.coordinator();
     await coordinator.once('setup', async () => void (await coordinator.put('by', '${label}')));
     console.log((await coordinator.get('by')).value);
     await node.close();`;
   writeFileSync(path, program);
-  // A service manager starts a script in any directory, but a tool runs in that of the package.
-  const cwd = script.startsWith('node_modules') ? root : folder();
-  return (await run(process.execPath, [path], { cwd })).trim();
+  return (await run(process.execPath, [path], { cwd: folder() })).trim();
 }
 
-test('temporary applications on one port keep their own data through deploys', async () => {
+test('only the name in temporary decides which data an application finds', async () => {
   useNewTmpdir();
   const url = await freeUrl();
-  const shop = { name: 'shop', secret: SECRET };
-  const secret = 'n'.repeat(32);
-  const root = folder();
-  const steps: readonly (readonly [label: string, Release, finds?: string])[] = [
-    ['shop', { ...shop, root }],
-    ['a copy with its own secret', { ...shop, secret: 'c'.repeat(32) }],
-    ['another package with the same options', { ...shop, name: 'blog' }],
-    ['a namesake', { ...shop, secret: 'o'.repeat(32), discover: new URL(url).host }],
-    ['shop with a new secret', { ...shop, root, secret }, 'shop'],
-    ['shop rotates in a new folder', { ...shop, secret: `${secret}\n${'r'.repeat(32)}` }, 'shop'],
-    ['shop under a tool', { ...shop, secret, script: 'node_modules/tool/bin.mjs' }, 'shop'],
-    ['shop with new peers', { ...shop, discover: [url] }, 'shop'],
-    ['another program of the package', { ...shop, secret: 'p'.repeat(32), script: 'admin.mjs' }],
-    ['no name', { secret: SECRET }],
-    ['no name again', { secret: SECRET }, 'no name'],
-    ['no name or secret', {}],
-    ['another without name or secret', {}],
-  ];
-  for (const [label, release, finds = label] of steps) {
-    assert.equal(await deploy(url, label, release), finds, label);
-  }
+  assert.equal(await deploy(url, 'main', 'shop'), 'main');
+  assert.equal(await deploy(url, 'other', 'blog'), 'other');
+  assert.equal(await deploy(url, 'renamed', 'shop', 'n'.repeat(32)), 'main');
 });
 
-test('a temporary directory of 1.0.0-rc.5 goes to one application, or moves to dataDir', async () => {
+test('a temporary directory of 1.0.0-rc.6 is kept by renaming it', async () => {
   const url = await freeUrl();
   const parent = join(useNewTmpdir(), `raftkv-${process.geteuid?.() ?? 'user'}`);
   const digest = createHash('sha256').update(JSON.stringify(['host', [url]]));
   const earlier = join(parent, digest.digest('hex').slice(0, 12));
-  const cluster = { discover: url, secret: SECRET, voters: 1 };
-  const options = { name: 'host', cluster, server: QUICK, logger: silentLogger };
   mkdirSync(parent, { mode: 0o700 });
   const old = await start({
-    ...options,
+    name: 'host',
+    cluster: { discover: url, secret: SECRET, voters: 1 },
     dataDir: earlier,
     server: { ...QUICK, 'leave-on-stop': true },
   });
   const coordinator = old.coordinator({ defaultTimeoutMs: 60_000 });
   await coordinator.once('setup', async () => void (await coordinator.put('by', 'old')));
-  await assert.rejects(deploy(url, 'blog', { name: 'blog', secret: SECRET }), /other options/);
   await old.close();
-
-  await assert.rejects(startNode(options), ({ message }: Error) => message.includes(earlier));
-  assert.equal(await deploy(url, 'shop', { name: 'shop', secret: 'n'.repeat(32) }), 'old');
-  assert.equal(await deploy(url, 'blog', { name: 'blog', secret: SECRET }), 'blog');
-
-  const dataDir = join(folder(), 'data');
-  renameSync(earlier, dataDir);
-  const moved = await start({ ...options, dataDir });
-  assert.equal((await moved.coordinator().get('by', { timeoutMs: 60_000 }))?.value, 'old');
+  renameSync(earlier, `${earlier}.shop`);
+  assert.equal(await deploy(url, 'new', 'shop'), 'old');
 });

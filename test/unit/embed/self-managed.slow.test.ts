@@ -32,7 +32,7 @@ async function unusedFilesAtStart(options: NodeOptions): Promise<string[]> {
 }
 
 test('the workers of a machine share one member, whose files outlast them', async () => {
-  const options = { temporary: true, cluster: { discover: await freeUrl(), voters: 1 } };
+  const options = { temporary: 'test', cluster: { discover: await freeUrl(), voters: 1 } };
   const workers = await startApplications([options, options]);
   const [host, guest] = await withFirst(workers, (worker) => worker.ask('runsMember'));
   const { id, revision: formerRevision } = await host.ask('status');
@@ -71,7 +71,7 @@ test('the workers of a machine share one member, whose files outlast them', asyn
 });
 
 test('no member starts in a temporary directory that others can enter, even during a takeover', async () => {
-  const options = { temporary: true, cluster: { discover: await freeUrl(), voters: 1 } };
+  const options = { temporary: 'test', cluster: { discover: await freeUrl(), voters: 1 } };
   const host = new Application(options);
   await host.ask('ready');
   const guest = await startNode({ ...options, logger: silentLogger });
@@ -95,7 +95,7 @@ test('no member starts in a temporary directory that others can enter, even duri
 test('a replica that starts empty under a new name or address names the files of the old one', async () => {
   const options = {
     name: 'old',
-    temporary: true,
+    temporary: 'test',
     cluster: { discover: await freeUrl(), voters: 1 },
   };
   assert.deepEqual(await unusedFilesAtStart(options), []);
@@ -114,7 +114,7 @@ test('replicas find each other with a function, join again after a removal, and 
   };
   const startReplica = async (name: string, url: string) => {
     const cluster = { discover, voters: 1 };
-    const options = { name, listenPeerUrls: [url], cluster, temporary: true };
+    const options = { name, listenPeerUrls: [url], cluster, temporary: 'test' };
     const node = await startNode({ ...options, logger: silentLogger });
     atEnd(() => node.close());
     await node.ready({ timeoutMs: 60_000 });
@@ -153,7 +153,7 @@ test('a temporary replica repairs a lost majority twice', async () => {
     ...timing,
     listenPeerUrls: [url],
     cluster: { discover },
-    temporary: true,
+    temporary: 'test',
   }));
   const startOthers = () => {
     useNewTmpdir();

@@ -70,18 +70,23 @@ test('rejects options that are unknown or do not fit together', async () => {
     [{ cluster: { discover: 'localhost:1' }, voters: 1 }, /^voters is not .* cluster\.voters\?$/],
     [
       { cluster: { discover: 'localhost:1' }, dataDir: undefined },
-      /^cluster needs either dataDir or temporary: true\. .* \(see CHANGELOG.md, 1.0.0-rc.6\)$/,
+      /^cluster needs either dataDir or temporary\. /,
     ],
     [
       { cluster: { discover: 'localhost:1' }, dataDir: undefined, temporary: false },
       /needs either/,
     ],
     [{ cluster: { discover: 'localhost:1' }, dataDir: '' }, /^dataDir is empty/],
-    [{ cluster: { discover: 'localhost:1' }, temporary: true }, /^dataDir and temporary exclude/],
-    [{ dataDir: undefined, temporary: true }, /^dataDir is required, unless cluster and temporary/],
-    [{ temporary: 'false' as never }, /temporary of startNode must be true or false/],
+    [{ cluster: { discover: 'localhost:1' }, temporary: 'test' }, /^dataDir and temporary exclude/],
     [
-      { cluster: { discover: 'localhost:1', temporary: true } as never },
+      { dataDir: undefined, temporary: 'test' },
+      /^dataDir is required, unless cluster and temporary/,
+    ],
+    [{ temporary: true as never }, /temporary of startNode must be the application's name/],
+    [{ temporary: '../billing' }, /temporary of startNode must be the application's name/],
+    [{ temporary: '' }, /temporary of startNode must be the application's name/],
+    [
+      { cluster: { discover: 'localhost:1', temporary: 'test' } as never },
       /^cluster.temporary is not an option; pass temporary beside cluster$/,
     ],
     [{ server: { 'cert-file': 'a' } }, /^server.cert-file needs server.key-file$/],
@@ -111,7 +116,7 @@ test('rejects options that are unknown or do not fit together', async () => {
   assert.throws(() => nodeConfig({ name: 'n1' }), /^ConfigError: dataDir is required/);
   const cluster = { discover: 'localhost:1' };
   assert.throws(
-    () => nodeConfig({ cluster, temporary: true, walDir: 'w' }),
+    () => nodeConfig({ cluster, temporary: 'test', walDir: 'w' }),
     /^ConfigError: server.wal-dir needs dataDir/,
   );
   for (const [options, message] of mistakes) {

@@ -21,7 +21,7 @@ type Peers = Record<string, string>;
 const temporary = (url: string, peers: Peers): NodeOptions => ({
   listenPeerUrls: [url],
   cluster: { discover: Object.values(peers) },
-  temporary: true,
+  temporary: 'test',
 });
 const persistent: typeof temporary = (url, peers) => ({
   ...temporary(url, peers),

@@ -17,7 +17,7 @@ test('a node that takes over the member from a dead node keeps the temporary dat
   const cluster = { discover: await freeUrl(), voters: 1 };
   const options = {
     cluster,
-    temporary: true,
+    temporary: 'test',
     server: { 'heartbeat-interval': 50, 'election-timeout': 500 },
   };
   // A second startNode would return the same node, so a link stands for the other process.

@@ -185,10 +185,10 @@ test('refuses a peer that is older than the previous release, and names the rele
   assert.equal(testHandshake(1n).checkAnswer(introduction), null);
   const refusalOf = (version: string) =>
     testHandshake(1n).checkAnswer({ ...introduction, version })?.message;
-  for (const version of ['1.0.0-rc.4', '1.0.0-rc.10', '1.0.0', '1.1.0-rc.1']) {
+  for (const version of ['1.0.0-rc.6', '1.0.0-rc.10', '1.0.0', '1.1.0-rc.1']) {
     assert.equal(refusalOf(version), undefined, version);
   }
-  assert.match(refusalOf('1.0.0-rc.3')!, /runs raftkv 1\.0\.0-rc\.3, .* to 1\.0\.0-rc\.4 first/);
+  assert.match(refusalOf('1.0.0-rc.5')!, /runs raftkv 1\.0\.0-rc\.5, .* to 1\.0\.0-rc\.6 first/);
   assert.match(refusalOf('0.4.0')!, /runs raftkv 0\.4\.0, /);
 });
 

@@ -140,7 +140,7 @@ test('limits the values that pending writes read', async (t) => {
   }
 });
 
-test('a write that has timed out counts until it is applied', async (t) => {
+test('a write that has timed out keeps others out until it is applied', async (t) => {
   const { member, disk, clock } = await startLeader(t);
   await txn(member, { success: times(2000, (i) => putOp(`k${i}`)) });
   disk.writes = 'wait';
@@ -148,9 +148,9 @@ test('a write that has timed out counts until it is applied', async (t) => {
   await until('the writes wait', () => disk.waitingWrites > 0);
   clock.jump(LONG_MS);
   await Promise.all(late);
-  const started = startedAtOnce(member, 3, () => txn(member, VISITING));
+  await assert.rejects(txn(member, VISITING), { code: 'MEMBER_TOO_MANY_REQUESTS' });
   disk.writes = 'succeed';
-  assert.equal(await started, 1);
+  await until('writes are accepted again', () => txn(member, VISITING).then(Boolean, () => false));
 });
 
 test('limits the cost of a read-only transaction', async (t) => {

@@ -89,14 +89,15 @@ test('lists each gRPC method with every status code from the start, as etcd does
 
 test('the delay of the event loop does not include the interval of its timer', async (t) => {
   const page = await pageOf(t, new CallMeters(false));
+  assert.match(await page.text(), /^nodejs_eventloop_lag_min_seconds \d{1,3}(\.|$)/m);
   // With the interval of 200 ms, no value would ever be below it.
   await until('the event loop is on time', async () => {
     await sleep(500);
     const text = await page.text();
     const lag = (name: string) =>
       Number(new RegExp(`^nodejs_eventloop_lag_${name}_seconds (.*)`, 'm').exec(text)?.[1]);
-    // The mean is NaN if the timer has not run.
-    return lag('mean') < 0.15 && lag('p99') < 0.15;
+    // All values are 0 if the timer has not run.
+    return lag('max') > 0 && lag('mean') < 0.15 && lag('p99') < 0.15;
   });
 });
 

@@ -1,0 +1,39 @@
+import { LineCounter, parseDocument } from 'yaml';
+
+/** White space that YAML does not treat as such, and other characters that editors do not show. */
+const INVISIBLE = /(?!\r?$| )[\s\p{C}]/u;
+
+/**
+ * Parses YAML or JSON. All scalars are strings, so a value such as 0123 stays as written. The caller
+ * must look for repeated keys, because the parser's check takes quadratic time.
+ *
+ * @param name the name of the file, for messages
+ */
+export function parseYaml(text: string, name: string) {
+  const lines = new LineCounter();
+  const document = parseDocument(text, {
+    lineCounter: lines,
+    prettyErrors: false,
+    schema: 'failsafe',
+    uniqueKeys: false,
+  });
+  /** Returns the file and the line of an offset in the text. */
+  const placeOf = (offset = 0): string => `${name}:${lines.linePos(offset).line}`;
+  /** Returns the end of a message that names an invisible character in that line, if it has one. */
+  const invisibleAt = (offset = 0): string => {
+    const [line = ''] = text.slice(offset - lines.linePos(offset).col + 1).split('\n', 1);
+    const found = INVISIBLE.exec(line);
+    return found ? `; column ${found.index + 1} has the character ${codeOf(found[0])}` : '';
+  };
+  const [problem] = document.errors.map(({ message, pos: [offset] }) => {
+    const end = offset < text.length ? `; stopped at ${codeOf(text.slice(offset))}` : '';
+    return `${placeOf(offset)}: invalid YAML or JSON: ${message}${invisibleAt(offset) || end}`;
+  });
+  return { document, problem, placeOf, invisibleAt };
+}
+
+/** Names the first character of a text, as in `U+00A0`. */
+function codeOf(text: string): string {
+  const code = `U+${text.codePointAt(0)?.toString(16).toUpperCase().padStart(4, '0')}`;
+  return /^[!-~]/.test(text) ? `"${text[0]}" (${code})` : code;
+}
