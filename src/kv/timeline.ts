@@ -59,6 +59,8 @@ export interface TimelineRecord {
    * timeline.
    */
   readonly restores: readonly bigint[];
+  /** The revision to which the latest repair has jumped, or 0. */
+  readonly repairRevision: number;
 }
 
 export function readTimeline(state: StateRecord): TimelineRecord {
@@ -69,6 +71,7 @@ export function readTimeline(state: StateRecord): TimelineRecord {
     ancestorAuthVersions: state.ancestorAuthVersions,
     restoredFrom: state.timelineRestoredFrom,
     restores: state.timelineRestores,
+    repairRevision: state.repairRevision,
   };
 }
 
@@ -81,6 +84,7 @@ export function timelineFields(timeline: TimelineRecord) {
     ancestorAuthVersions: timeline.ancestorAuthVersions,
     timelineRestoredFrom: timeline.restoredFrom,
     timelineRestores: timeline.restores,
+    repairRevision: timeline.repairRevision,
   };
 }
 
@@ -111,7 +115,8 @@ export function beginTimeline(
   cause: TimelineCause,
 ): StateRecord {
   const parent = readTimeline(state);
-  const timeline = timelineFields({ ...parent, ...lineageAfter(parent, cause) });
+  const repairRevision = cause.kind === 'repair' ? revision : parent.repairRevision;
+  const timeline = timelineFields({ ...parent, ...lineageAfter(parent, cause), repairRevision });
   const compactRevision = revision > state.revision ? revision : state.compactRevision;
   return { ...state, ...timeline, revision, compactRevision, awaitsJump: false };
 }

@@ -61,6 +61,8 @@ export interface MemberApi {
    * reads nothing from the store.
    */
   readonly revision: number;
+  /** The revision to which the latest repair has jumped, or 0. */
+  readonly repairRevision: number;
   /** Runs all potentially long-running work that is done on behalf of clients. */
   readonly scheduler: TurnScheduler;
   readonly admission: Pick<Admission, 'refusesUnread'>;

@@ -220,6 +220,10 @@ export class Member implements MemberApi {
     return this.kv().revision;
   }
 
+  get repairRevision(): number {
+    return this.kv().timeline.repairRevision;
+  }
+
   /** The size of the keys and their history. Compacted history does not count. */
   get dataBytes(): number {
     return this.kv().bytes;

@@ -29,6 +29,7 @@ import {
   keysOf,
   NOTE,
   objectOf,
+  PREFIXES,
   QUEUES,
 } from './recipe-keys.js';
 import { type Faults, pick, type Testbed } from './testbed.js';
@@ -252,11 +253,13 @@ export class Operator {
   /** An import may delete counters and the records of `once`. It must end no other claim. */
   async #prune(): Promise<void> {
     const file = join(this.testbed.cluster.directory, 'import.json');
-    writeFileSync(file, JSON.stringify({ [NOTE]: '' }));
+    writeFileSync(file, JSON.stringify({ note: '' }));
     const call = now();
     const startRevision = (await this.#revision()) + 1;
-    // An import fails if a counter changes meanwhile.
-    await eventually(() => this.#raftkv('import', '--prefix=', '--prune', file));
+    for (const prefix of PREFIXES) {
+      // An import fails if a counter changes meanwhile.
+      await eventually(() => this.#raftkv('import', `--prefix=${prefix}`, '--prune', file));
+    }
     const { header } = await this.#client.put(NOTE, '', {}, PATIENT);
     const changes = this.#client.watch(FIRST_KEY, { ...ALL_KEYS, startRevision, prevKv: true });
     for await (const { events } of changes) {

@@ -4,6 +4,11 @@ import { type Intervention, PERMITS } from './history.js';
 
 /** The objects whose clients wait in a queue of keys. */
 export const QUEUES = ['lock', 'parentLock', 'semaphore', 'readWriteLock', 'election'];
+export const PREFIXES = [
+  ...[...QUEUES, 'job', 'assign'].map((name) => `${name}/`),
+  'once-',
+  'counter-',
+];
 /** Data below the name of a lock. */
 export const NOTE = 'parentLock/note';
 

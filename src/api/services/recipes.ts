@@ -206,6 +206,11 @@ export class Recipes {
         await store.untilDeleted({ key }, revision + 1, () => true);
         continue;
       }
+      if (createRevision < this.parts.member.repairRevision) {
+        // The repair may have lost this key's release, and the higher tokens of later owners.
+        await store.changeIfCreatedAt(key, createRevision, opDelete(key));
+        continue;
+      }
       const put = opPut(key, value ?? '', { lease, ignoreValue: value === null });
       const { succeeded, header } = await store.changeIfCreatedAt(key, createRevision, put);
       if (succeeded) return { entry, modRevision: header.revision };

@@ -49,6 +49,7 @@ export class FakeMember implements MemberApi {
   isUpToDate = true;
   term = 7;
   revision = 41;
+  repairRevision = 0;
   leaderId: bigint | null = MEMBER_ID;
   readonly asked: {
     readonly method: string;

@@ -1,6 +1,8 @@
 import assert from 'node:assert/strict';
 import { cp, rm } from 'node:fs/promises';
 import { test, type TestContext } from 'node:test';
+import { ignoreReason } from '../../../src/client/errors.js';
+import { LockService, RemoteClient } from '../../../src/etcd.js';
 import { type Server, startServer } from '../../../src/server/server.js';
 import { until } from '../../support/until.js';
 import { loadConfig } from '../config/load.js';
@@ -108,4 +110,28 @@ test('a stop reports that it cancels an accepted repair, but not a completed one
   await until('the repair', async () => server.member.clusterId !== clusterId);
   await server.stop();
   assert.equal(cancellations(lines), 0);
+});
+
+test('the Lock service gives no token again that is older than a repair', async (t) => {
+  const { start, stopAll, urlOf } = await machines(t);
+  const lock = async (...flags: string[]) => {
+    const listeners = [
+      `--listen-client-urls=${urlOf('c')}`,
+      `--advertise-client-urls=${urlOf('c')}`,
+    ];
+    const { server } = await start('a', ...listeners, ...flags);
+    await server.ready;
+    const client = new RemoteClient({ endpoints: [urlOf('c')] });
+    await client.leaseGrant(600, 7n).catch(ignoreReason('LEASE_EXISTS'));
+    await client.call(LockService.Lock, { name: 'x', lease: 7n });
+    const { kvs } = await client.get('x/7');
+    client.close();
+    await stopAll();
+    return kvs[0]!.createRevision;
+  };
+  const first = await lock();
+  assert.equal(await lock(), first);
+  const afterRepair = await lock(FLAG);
+  assert.ok(afterRepair > first);
+  assert.equal(await lock(), afterRepair);
 });
