@@ -21,6 +21,8 @@ export interface Declaration<Declared extends Flags> {
   readonly examples: readonly string[];
   /** The command supports -w table. */
   readonly hasTable?: true;
+  /** The command supports -w yaml. */
+  readonly hasYaml?: true;
   /** Any arguments beyond this many belong to another program, which has its own flags. */
   readonly maxOwnArgs?: number;
   /** The command also accepts the flags of `raftkv server`. */
@@ -98,7 +100,7 @@ export function requireUtf8(texts: readonly string[]): void {
   throw badArguments(`${JSON.stringify(lost)} is not valid UTF-8; use etcdctl for a binary key`);
 }
 
-export const FORMATS = ['simple', 'json', 'fields', 'table'] as const;
+export const FORMATS = ['simple', 'json', 'fields', 'table', 'yaml'] as const;
 export type Format = (typeof FORMATS)[number];
 
 /** The global options. */

@@ -59,10 +59,11 @@ async function run(argv: readonly string[]): Promise<number | void> {
   checkCommandLine(command, { args: after.args, given });
   const { embeddedDir, line } = await selectEmbedded(command, { ...after, given });
   const globals = await readGlobals(given, hasServerFlags, embeddedDir);
-  if (globals.format === 'table' && !command.hasTable) {
+  const { format } = globals;
+  if ((format === 'table' && !command.hasTable) || (format === 'yaml' && !command.hasYaml)) {
     throw new Failure(
       ExitCode.unsupported,
-      'table not supported as output format by this command; use -w json',
+      `${format} not supported as output format by this command; use -w json`,
     );
   }
   return command

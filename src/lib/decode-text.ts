@@ -9,6 +9,11 @@ export function decodeText(bytes: Uint8Array): string {
   return legacyHookDecode(bytes);
 }
 
+/** Like `decodeText`, but throws a TypeError for invalid bytes. */
+export function decodeExactly(bytes: Uint8Array): string {
+  return new TextDecoder(getBOMEncoding(bytes) ?? 'utf-8', { fatal: true }).decode(bytes);
+}
+
 /** Like `decodeText`, for a pipe that may stay open. Yields the text as its bytes arrive. */
 export async function* decodeStream(chunks: AsyncIterable<Buffer>): AsyncGenerator<string, void> {
   let decoder: InstanceType<typeof TextDecoder> | undefined;

@@ -2,6 +2,8 @@ import { LineCounter, parseDocument } from 'yaml';
 
 /** White space that YAML does not treat as such, and other characters that editors do not show. */
 const INVISIBLE = /(?!\r?$| )[\s\p{C}]/u;
+/** The end of a parser's message: advice for programmers, or text of the file that may be secret. */
+const APPENDIX = /(?<=\w)(: |; please).*/s;
 
 /**
  * Parses YAML or JSON. All scalars are strings, so a value such as 0123 stays as written. The caller
@@ -17,8 +19,9 @@ export function parseYaml(text: string, name: string) {
     schema: 'failsafe',
     uniqueKeys: false,
   });
+  const lineOf = (offset = 0): number => lines.linePos(offset).line;
   /** Returns the file and the line of an offset in the text. */
-  const placeOf = (offset = 0): string => `${name}:${lines.linePos(offset).line}`;
+  const placeOf = (offset = 0): string => `${name}:${lineOf(offset)}`;
   /** Returns the end of a message that names an invisible character in that line, if it has one. */
   const invisibleAt = (offset = 0): string => {
     const [line = ''] = text.slice(offset - lines.linePos(offset).col + 1).split('\n', 1);
@@ -27,9 +30,10 @@ export function parseYaml(text: string, name: string) {
   };
   const [problem] = document.errors.map(({ message, pos: [offset] }) => {
     const end = offset < text.length ? `; stopped at ${codeOf(text.slice(offset))}` : '';
-    return `${placeOf(offset)}: invalid YAML or JSON: ${message}${invisibleAt(offset) || end}`;
+    const cause = message.replace(APPENDIX, '');
+    return `${placeOf(offset)}: invalid YAML or JSON: ${cause}${invisibleAt(offset) || end}`;
   });
-  return { document, problem, placeOf, invisibleAt };
+  return { document, problem, lineOf, placeOf, invisibleAt };
 }
 
 /** Names the first character of a text, as in `U+00A0`. */

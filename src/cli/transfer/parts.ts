@@ -45,6 +45,6 @@ export function isTooLarge(thrown: unknown): boolean {
   if (!(thrown instanceof ClientError)) return false;
   const { reason, message } = thrown;
   const isAboveLimit = reason === 'REQUEST_TOO_LARGE' || reason === 'TOO_MANY_OPERATIONS';
-  // gRPC itself refuses a request that is far above the limit.
-  return isAboveLimit || message.includes('received message larger than max');
+  // gRPC itself refuses to receive a request far above the limit, and etcd's proxy to send it.
+  return isAboveLimit || message.includes('message larger than max');
 }

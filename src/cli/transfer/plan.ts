@@ -1,10 +1,12 @@
 /* Compares a file with the keys of a cluster. */
 import type { Client } from '../../client/client.js';
+import { hasReason } from '../../client/errors.js';
 import { keyOf } from '../../client/messages.js';
 import { pagesOf, prefixRange, ZERO_BYTE } from '../../client/ranges.js';
 import type { KeyValue } from '../../client/types.js';
 import { RESERVED } from '../../coordination/recipes/own-keys.js';
-import { bytesOf, type FileEntry, invalidAt, showKey } from './file.js';
+import { commandError } from '../failure.js';
+import { bytesOf, type FileEntry, invalidAt, showKey, toBytes } from './entries.js';
 
 /** What an import does to one key. */
 export interface Change {
@@ -14,9 +16,11 @@ export interface Change {
   readonly text: string | null;
   /** The key's revision when it was read, or 0 if it did not exist. */
   readonly modRevision: number;
+  /** The key's value when it was read. Only kept for `--diff`. */
+  readonly previous?: Buffer | undefined;
 }
 
-export interface Plan {
+export interface Comparison {
   /** In the order of their keys. */
   readonly changes: readonly Change[];
   /** The revision at which the keys were read. */
@@ -37,16 +41,15 @@ export function isLeftOut({ key, lease }: KeyValue): boolean {
   return lease !== 0n || key.includes(RESERVED);
 }
 
-export function toBytes(key: string): Buffer {
-  return Buffer.from(key, 'latin1');
-}
-
 /**
  * Finds the changes that make the cluster match the file.
- * @param prunes whether to delete the keys below the prefix that the file lacks
  * @throws Failure if the file has a key that must not be imported
  */
-export async function planImport(client: Client, source: Source, prunes: boolean): Promise<Plan> {
+export async function compareWithCluster(
+  client: Client,
+  source: Source,
+  { prune: prunes, diff }: Readonly<Record<'prune' | 'diff', boolean>>,
+): Promise<Comparison> {
   const { name, entries, prefix } = source;
   assertImportable(source);
   const changes: Change[] = [];
@@ -60,9 +63,10 @@ export async function planImport(client: Client, source: Source, prunes: boolean
   const compare = (stored: KeyValue): void => {
     const key = keyOf(stored.key);
     const { modRevision } = stored;
+    const previous = diff ? stored.value : undefined;
     addUpTo(key);
     if (nextKey() !== key) {
-      if (prunes && !isLeftOut(stored)) changes.push({ key, text: null, modRevision });
+      if (prunes && !isLeftOut(stored)) changes.push({ key, text: null, modRevision, previous });
       return;
     }
     const { text, line } = entries[position++]!;
@@ -70,10 +74,13 @@ export async function planImport(client: Client, source: Source, prunes: boolean
       const problem = `${showKey(key)} has a lease in the cluster, and would never expire again`;
       throw invalidAt(name, line, `${problem}; remove it from the file, or delete it first`);
     }
-    if (!stored.value.equals(bytesOf(text))) changes.push({ key, text, modRevision });
+    if (!stored.value.equals(bytesOf(text))) changes.push({ key, text, modRevision, previous });
   };
 
-  const { key: start, rangeEnd } = prunes ? prefixRange(toBytes(prefix)) : spanOf(source);
+  const keyAt = (index: number): string => prefix + (entries.at(index)?.key ?? '\0');
+  const { key: start, rangeEnd } = prunes
+    ? prefixRange(toBytes(prefix))
+    : spanOf(keyAt(0), keyAt(-1));
   let revision = 0;
   for (let from: Buffer | null = start; from !== null;) {
     const pages = pagesOf(client, from, { rangeEnd, revision });
@@ -92,6 +99,42 @@ export async function planImport(client: Client, source: Source, prunes: boolean
   return { changes, revision };
 }
 
+/**
+ * Checks that no key of a change was written or deleted after the revision `since`.
+ * @throws Failure
+ */
+export async function assertUnchanged(
+  client: Client,
+  { changes, revision }: Comparison,
+  since: number,
+): Promise<void> {
+  const refuse = (problem: string): never => {
+    throw commandError(`${problem}, so nothing was written; review a new dry run`);
+  };
+  if (since > revision) refuse(`the cluster is at revision ${revision}, not yet at ${since}`);
+  const written = changes.find(({ modRevision }) => modRevision > since);
+  if (written) refuse(`${showKey(written.key)} was written after revision ${since}`);
+  const added = changes.filter(({ modRevision }) => modRevision === 0).map(({ key }) => key);
+  if (added.length === 0 || since === revision) return;
+  // Only the history shows whether a key that is missing now has been deleted.
+  const findDeleted = async (): Promise<void> => {
+    const missing = new Set(added);
+    const { key, rangeEnd } = spanOf(added[0]!, added.at(-1)!);
+    for await (const { kvs } of pagesOf(client, key, {
+      rangeEnd,
+      revision: since,
+      keysOnly: true,
+    })) {
+      const deleted = kvs.map((kv) => keyOf(kv.key)).find((one) => missing.has(one));
+      if (deleted) refuse(`${showKey(deleted)} was deleted after revision ${since}`);
+    }
+  };
+  await findDeleted().catch((thrown: unknown) => {
+    if (!hasReason(thrown, 'COMPACTED')) throw thrown;
+    refuse(`revision ${since} is compacted, and ${showKey(added[0]!)} may have been deleted since`);
+  });
+}
+
 function assertImportable({ name, entries, prefix }: Source): void {
   for (const { key, line } of entries) {
     if (prefix === '' && key === '') {
@@ -104,10 +147,6 @@ function assertImportable({ name, entries, prefix }: Source): void {
   }
 }
 
-/** The range from the first to the last key of the file. */
-function spanOf({ entries, prefix }: Source): { key: Buffer; rangeEnd: Buffer } {
-  const [first, last] = [entries[0], entries.at(-1)].map((entry) =>
-    toBytes(prefix + (entry?.key ?? '\0')),
-  ) as [Buffer, Buffer];
-  return { key: first, rangeEnd: Buffer.concat([last, ZERO_BYTE]) };
+function spanOf(first: string, last: string): { key: Buffer; rangeEnd: Buffer } {
+  return { key: toBytes(first), rangeEnd: Buffer.concat([toBytes(last), ZERO_BYTE]) };
 }

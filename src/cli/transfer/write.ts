@@ -1,11 +1,12 @@
 /* Writes the changes of an import in transactions. */
 import type { Client } from '../../client/client.js';
-import { ClientError } from '../../client/errors.js';
+import { ClientError, hasReason } from '../../client/errors.js';
 import { compare, opDelete, opPut } from '../../client/messages.js';
-import { commandError } from '../failure.js';
-import { byteLengthOf, bytesOf, showKey } from './file.js';
+import type { Txn } from '../../client/types.js';
+import { commandError, type Failure } from '../failure.js';
+import { byteLengthOf, bytesOf, showKey, toBytes } from './entries.js';
 import { CONCURRENT_PARTS, isTooLarge, partsOf, writeOrHalve } from './parts.js';
-import { type Change, toBytes } from './plan.js';
+import type { Change } from './plan.js';
 
 /** The default limit of raftkv and etcd on the operations of a transaction. */
 const PART_CHANGES = 128;
@@ -22,6 +23,54 @@ function totalSize(changes: readonly Change[]): number {
   return changes.reduce((sum, change) => sum + sizeOf(change), 0);
 }
 
+function transactionOf(changes: readonly Change[], valueOf = bytesOf): Txn {
+  return {
+    compare: changes.map(({ key, modRevision }) =>
+      compare(toBytes(key), 'modRevision', '=', modRevision),
+    ),
+    success: changes.map(({ key, text }) =>
+      text === null ? opDelete(toBytes(key)) : opPut(toBytes(key), valueOf(text)),
+    ),
+  };
+}
+
+function tooLarge({ key, text }: Change): Failure {
+  return commandError(
+    `the value of ${showKey(key)} has ${byteLengthOf(text ?? '')} bytes, which the cluster ` +
+      'refuses; shorten it, or raise --max-request-bytes of the members, and the limit of any proxy',
+  );
+}
+
+/**
+ * Asks whether the cluster accepts these changes in one transaction. No API tells the limits, so
+ * this sends one of the same size, with zeros as values and a condition that is never true.
+ */
+async function fits(client: Client, changes: readonly Change[]): Promise<boolean> {
+  const impossible = changes.with(0, { ...changes[0]!, modRevision: -1 });
+  try {
+    await client.txn(transactionOf(impossible, (text) => Buffer.alloc(byteLengthOf(text))));
+    return true;
+  } catch (thrown) {
+    // Limits are checked before permissions, and a dry run needs only the permission to read.
+    if (hasReason(thrown, 'PERMISSION_DENIED')) return true;
+    if (isTooLarge(thrown)) return false;
+    throw thrown;
+  }
+}
+
+/**
+ * Returns whether the changes can be written atomically. It changes no key.
+ * @throws Failure if the cluster would refuse a single one
+ */
+export async function checkLimits(client: Client, changes: readonly Change[]): Promise<boolean> {
+  if (changes.length === 0) return true;
+  const mayFit = changes.length <= MAX_WHOLE_CHANGES && totalSize(changes) <= MAX_WHOLE_BYTES;
+  if (mayFit && (await fits(client, changes))) return true;
+  const largest = changes.reduce((a, b) => (sizeOf(a) >= sizeOf(b) ? a : b));
+  if (await fits(client, [largest])) return false;
+  throw tooLarge(largest);
+}
+
 /** Writes changes, each only if its key is still as it was read. */
 export class ImportWriter {
   /** How many changes are known to be written. */
@@ -33,10 +82,9 @@ export class ImportWriter {
 
   constructor(private readonly client: Client) {}
 
-  /** Writes all changes atomically. Returns false, having written nothing, if they do not fit. */
-  async writeWhole(changes: readonly Change[]): Promise<boolean> {
-    const mayFit = changes.length <= MAX_WHOLE_CHANGES && totalSize(changes) <= MAX_WHOLE_BYTES;
-    return mayFit && this.#tryTransaction(changes);
+  async writeWhole(changes: readonly Change[]): Promise<void> {
+    if (changes.length === 0 || (await this.#tryTransaction(changes))) return;
+    throw commandError('the members have different limits for the size of a transaction');
   }
 
   /**
@@ -61,12 +109,8 @@ export class ImportWriter {
         report((doneBytes += totalSize(part)), totalBytes);
       }
     };
-    const puts = changes.filter(({ text }) => text !== null);
-    // The largest value goes first, so that nothing is written if the cluster refuses its size.
-    const largest = puts.reduce((a, b) => (a && sizeOf(a) >= sizeOf(b) ? a : b), puts[0]);
     const stages = [
-      puts.filter((change) => change === largest),
-      puts.filter((change) => change !== largest),
+      changes.filter(({ text }) => text !== null),
       changes.filter(({ text }) => text === null),
     ];
     for (const stage of stages) {
@@ -78,16 +122,8 @@ export class ImportWriter {
 
   /** Returns false if the member refuses several changes as too many or too large. */
   async #tryTransaction(changes: readonly Change[]): Promise<boolean> {
-    const txn = {
-      compare: changes.map(({ key, modRevision }) =>
-        compare(toBytes(key), 'modRevision', '=', modRevision),
-      ),
-      success: changes.map(({ key, text }) =>
-        text === null ? opDelete(toBytes(key)) : opPut(toBytes(key), bytesOf(text)),
-      ),
-    };
     try {
-      const { succeeded, header } = await this.client.txn(txn);
+      const { succeeded, header } = await this.client.txn(transactionOf(changes));
       if (!succeeded) throw commandError('another client has changed a key since it was read');
       this.writtenCount += changes.length;
       this.revision = Math.max(this.revision, header.revision);
@@ -98,11 +134,7 @@ export class ImportWriter {
         throw thrown;
       }
       if (changes.length > 1) return false;
-      const { key, text } = changes[0]!;
-      throw commandError(
-        `the value of ${showKey(key)} has ${byteLengthOf(text ?? '')} bytes, which the ` +
-          'cluster refuses; shorten it, or raise --max-request-bytes of the members',
-      );
+      throw tooLarge(changes[0]!);
     }
   }
 }

@@ -8,25 +8,41 @@ import { test, type TestContext } from 'node:test';
 import { startNode } from '../../../src/index.js';
 import { missing, readProjectFile, stepsOf, workFolder } from '../../support/programs.js';
 import { cannotCompare, Cluster } from '../../system/cluster/harness.js';
+import { freePort } from '../../system/cluster/ports.js';
 import { command } from './in-process.js';
+import { Running } from './processes.js';
 import { executable, run } from './raftkv.js';
 
-const skip = missing('bash', 'diff');
+const skip = missing('bash', 'cmp');
+const guide = readProjectFile('docs/how-to/configuration-in-git.md');
+const blockOf = (language: string) => guide.split(`\`\`\`${language}\n`)[1]!.split('```')[0]!;
 
 /** @param flags select the cluster, which must be new */
 async function followGuide(flags: string): Promise<void> {
-  const steps = stepsOf(readProjectFile('docs/how-to/configuration-in-git.md'));
-  assert.ok(steps.length > 8);
-  const prelude =
-    `cd '${workFolder('guide')}'; set -o pipefail; ` +
-    `raftkv() { '${process.execPath}' '${executable}' ${flags} "$@"; }`;
+  const folder = workFolder('guide');
+  const programs = {
+    raftkv: `exec '${process.execPath}' '${executable}' ${flags} "$@"`,
+    systemctl: 'echo "$@" $(cat app.json)',
+  };
+  for (const [name, line] of Object.entries(programs)) {
+    writeFileSync(join(folder, name), `#!/bin/sh\n${line}\n`, { mode: 0o755 });
+  }
+  const prelude = `cd '${folder}'; PATH="$PWD:$PATH"; set -o pipefail`;
+  const shell = (line: string) => run('bash', ['-c', `${prelude}; ${line}`]);
+  const steps = stepsOf(guide);
+  assert.ok(steps.length > 6);
   for (const { command: line, output } of steps) {
-    const ran = await run('bash', ['-c', `${prelude}; ${line}`]);
-    assert.deepEqual(
-      ran,
-      { code: line.startsWith('diff') ? 1 : 0, stdout: output, stderr: '' },
-      line,
-    );
+    assert.deepEqual(await shell(line), { code: 0, stdout: output, stderr: '' }, line);
+    if (line.includes('tee')) writeFileSync(join(folder, 'config.yaml'), blockOf('yaml'));
+  }
+
+  const script = new Running([`${prelude}; ${blockOf('sh')}`], {}, { program: ['bash', '-c'] });
+  try {
+    await script.said(/reload app { "beta"/);
+    await shell('raftkv import --prefix production/ --prune config.yaml');
+    await script.said(/reload app .*"5432"/);
+  } finally {
+    process.kill(script.pid, 'SIGKILL');
   }
 }
 
@@ -62,6 +78,39 @@ test('works with etcd', { skip: skip || cannotCompare() }, async (t) => {
   const flags = `--endpoints=${etcd.members[0]!.endpoint}`;
   await followGuide(flags);
   await importInParts(flags);
+
+  const address = `127.0.0.1:${await freePort()}`;
+  const proxyFlags = [flags, `--listen-addr=${address}`, `--data-dir=${workFolder('proxy')}`];
+  const proxy = new Running(['grpc-proxy', 'start', ...proxyFlags], {}, { program: ['etcd'] });
+  t.after(() => process.kill(proxy.pid, 'SIGKILL'));
+  await proxy.said(/started gRPC proxy/);
+  await importInParts(`--endpoints=${address}`);
+  const input = JSON.stringify({ a: 'v'.repeat(1_100_000), b: 'v'.repeat(1_100_000) });
+  const { stdout } = await command([`--endpoints=${address}`, 'import', '-'], { input });
+  assert.match(stdout, /^2 added/);
+});
+
+test('a user who may only read gets the whole plan', async (t) => {
+  const { flag } = await memberWith(t, ['a']);
+  for (const line of [
+    'user add root:pw',
+    'user grant-role root root',
+    'role add reader',
+    'role grant-permission reader read p/ --prefix',
+    'user add ci:pw',
+    'user grant-role ci reader',
+    'auth enable',
+  ]) {
+    assert.equal((await command([flag, ...line.split(' ')])).code, 0, line);
+  }
+  const plan = (file: object) =>
+    command([flag, '--user=ci:pw', 'import', '--prefix=p/', '--dry-run', '-'], {
+      input: JSON.stringify(file),
+    });
+  assert.match((await plan({ b: '' })).stdout, /^\+ "p\/b"\nto apply/);
+  const many = Object.fromEntries(numbered(129).map((key) => [key, '']));
+  assert.match((await plan(many)).stdout, /not atomic/);
+  assert.match((await plan({ b: 'v'.repeat(1_600_000) })).stderr, /has 1600000 bytes/);
 });
 
 test('an atomic import whose reply is lost says that it wrote all changes or none', async (t) => {
@@ -122,7 +171,7 @@ test('snapshot recover keeps within low limits, and counts each key once', async
 });
 
 test("V8's young generation is as small after a long export as after a short one", async (t) => {
-  const { folder, flag } = await memberWith(t, numbered(50_000));
+  const { folder, flag } = await memberWith(t, ['few/a', ...numbered(50_000)]);
   const probe = join(folder, 'probe.cjs');
   writeFileSync(
     probe,
@@ -138,6 +187,6 @@ test("V8's young generation is as small after a long export as after a short one
     assert.equal(code, 0, stderr);
     return Number(stderr);
   };
-  const [short, long] = [await youngBytes('p/k4999'), await youngBytes('p/')];
+  const [short, long] = [await youngBytes('p/few/'), await youngBytes('p/')];
   assert.ok(long <= 2.5 * short, `${long} bytes instead of ${short}`);
 });
