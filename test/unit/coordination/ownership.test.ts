@@ -133,7 +133,7 @@ for (const [form, lease, suffix] of [
     await assert.rejects(coordinator.readWriteLock('x').read(AT_ONCE), TIMEOUT);
     assert.equal((await coordinator.holder('x'))?.token, 2);
     const { ID } = await cluster.client.leaseGrant(60);
-    const service = watched(SERVICES.Lock(cluster.client, ID));
+    const service = watched(SERVICES['Lock']!(cluster.client, ID));
     await settle();
     assert.equal(service.isPending, true);
     await clock.run(10_000);

@@ -21,7 +21,7 @@ type Three<T> = [T, T, T];
 const QUICK = { server: { 'heartbeat-interval': 50, 'election-timeout': 500 } };
 
 const hasFiles = (options: NodeOptions) =>
-  existsSync(temporaryDirectory(nodeConfig(options).config));
+  existsSync(temporaryDirectory(nodeConfig(options).config, 'test'));
 
 function replicaAt(url: string, discover: readonly string[], voters = 3): NodeOptions {
   return { ...QUICK, listenPeerUrls: [url], cluster: { discover, voters }, temporary: 'test' };
@@ -94,7 +94,7 @@ test('old files are set aside in favor of a cluster that was bootstrapped withou
 
   // They may be the only copy, so they stay when the replica leaves.
   await former.close();
-  const directory = temporaryDirectory(nodeConfig(replicaAt(urls[0], urls, 1)).config);
+  const directory = temporaryDirectory(nodeConfig(replicaAt(urls[0], urls, 1)).config, 'test');
   const [kept = '', ...others] = readdirSync(directory).filter((name) => name !== 'lock');
   assert.deepEqual([await hasData(join(directory, kept)), others], [true, []]);
 });
@@ -103,7 +103,7 @@ test('a replica that is stopped while it waits to join leaves no files', async (
   const [options] = await threeReplicas();
   const stop = new AbortController();
   const starting = startNode({ ...options, logger: silentLogger, signal: stop.signal });
-  const socket = memberSocket(temporaryDirectory(nodeConfig(options).config));
+  const socket = memberSocket(temporaryDirectory(nodeConfig(options).config, 'test'));
   await until('the replica waits', () => existsSync(socket));
   stop.abort();
   await assert.rejects(starting, { name: 'AbortError' });

@@ -21,7 +21,7 @@ test('a node that takes over the member from a dead node keeps the temporary dat
     server: { 'heartbeat-interval': 50, 'election-timeout': 500 },
   };
   // A second startNode would return the same node, so a link stands for the other process.
-  const dataDir = temporaryDirectory(nodeConfig(options).config);
+  const dataDir = temporaryDirectory(nodeConfig(options).config, 'test');
   const plan = {
     options: { ...toSharedOptions(options), dataDir, leaveOnStop: true },
     isTemporary: true,
