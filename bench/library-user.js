@@ -15,6 +15,7 @@ const callsOf = (coordinator) => ({
   lock: (name) => coordinator.withLock(`locks/${name}`, () => {}),
   put: (key) => coordinator.put(key, VALUE),
   get: async (key) => (await coordinator.get(key))?.value,
+  add: (name) => coordinator.counter(`counters/${name}`).add(1),
 });
 
 const LIBRARIES = {
@@ -35,6 +36,11 @@ const LIBRARIES = {
       lock: (name) => client.lock(`etcd3-locks/${name}`).do(() => {}),
       put: (key) => client.put(key).value(VALUE).exec(),
       get: (key) => client.get(key).string(),
+      add: (name) =>
+        client.stm().transact(async (transaction) => {
+          const key = `etcd3-counters/${name}`;
+          await transaction.put(key).value((await transaction.get(key).number()) + 1);
+        }),
     };
   },
   redlock() {
@@ -46,6 +52,7 @@ const LIBRARIES = {
       lock: async (name) => (await redlock.lock(`locks/${name}`, TTL_MS)).unlock(),
       put: (key) => redis.set(key, VALUE),
       get: (key) => redis.get(key),
+      add: (name) => redis.incr(`counters/${name}`),
     };
   },
 };

@@ -14,7 +14,7 @@ import { type Rows, runRounds } from './rounds.js';
 
 const REDIS_PACKAGES = ['ioredis@6.2.0', 'redlock@4.2.0'];
 const CONCURRENCY = 100;
-const LOADS = ['lock', 'put', 'get'].flatMap((call) => [
+const LOADS = ['lock', 'put', 'get', 'add'].flatMap((call) => [
   { column: `${call}, ms`, call, concurrency: 1 },
   { column: `${call}s/s`, call, concurrency: CONCURRENCY },
 ]);

@@ -86,6 +86,7 @@ function methodOptions({ clientStreams, serverStreams, rules }: Method): string 
     rules.on_learner && 'onLearner: true',
     rules.local && 'local: true',
     rules.blocking && 'blocking: true',
+    rules.batched && 'batched: true',
   ];
   return `{ ${options.filter(Boolean).join(', ')} }`;
 }

@@ -73,6 +73,7 @@ interface MethodRules {
   readonly on_learner?: boolean;
   readonly local?: boolean;
   readonly blocking?: boolean;
+  readonly batched?: boolean;
 }
 
 // The parts of google/protobuf/descriptor.proto that are used here.

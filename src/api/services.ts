@@ -3,6 +3,7 @@ import type { Logger } from '../lib/logger.js';
 import { type Random, SystemRandom } from '../lib/random.js';
 import type { MemberApi } from '../member/api.js';
 import { defaultMemberOptions } from '../member/options.js';
+import { CallMeters } from '../rpc/call-meters.js';
 import { mergeTables, type ServiceTable } from '../rpc/handlers.js';
 import { ReceiveLimit } from '../rpc/receive-limit.js';
 import { type LoginCounts, Passwords } from './auth/passwords.js';
@@ -14,6 +15,7 @@ import { LeaderMonitor } from './interceptors/leader-monitor.js';
 import type { Tracing } from './interceptors/tracing.js';
 import { LocalServices } from './local-services.js';
 import { authService } from './services/auth.js';
+import { batchHandler } from './services/batch.js';
 import { clusterService } from './services/cluster.js';
 import { clusterStatusService } from './services/cluster-status.js';
 import { ResponseEncoder } from './services/handler.js';
@@ -65,6 +67,10 @@ export interface ClientServiceOptions {
    */
   readonly usesCertificates?: boolean;
   readonly audit?: AuditOptions | undefined;
+  /** False if the calls per connection are limited, because a batch would count as one. */
+  readonly servesBatches?: boolean;
+  /** Counts the calls in batches. The server of each port counts the others. */
+  readonly meters?: CallMeters;
   readonly clock?: Clock;
   readonly random?: Random;
   /**
@@ -88,6 +94,8 @@ export function clientServices(
     tokens = new SimpleTokens(member),
     usesCertificates = false,
     audit: auditOptions,
+    servesBatches = true,
+    meters = new CallMeters(),
     clock = new SystemClock(),
     random = new SystemRandom(),
     unixSeconds = () => Math.floor(Date.now() / 1000),
@@ -132,7 +140,9 @@ export function clientServices(
     clock,
     logger,
   });
-  const table = interceptors.wrap(services);
+  const single = interceptors.wrap(services);
+  const batches = servesBatches ? [batchHandler(single, meters, clock, logger)] : [];
+  const table = { ...single, unary: new Map([...single.unary, ...batches]) };
   const { clientRequests } = interceptors;
   return { table, health, clientRequests, logins: passwords.counts, audit };
 }

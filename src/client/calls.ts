@@ -13,6 +13,7 @@ import {
 import type { Input } from '../rpc/message.js';
 import type { Method } from '../rpc/service.js';
 import { Status } from '../rpc/status.js';
+import { Batches, isUnbounded } from './batches.js';
 import {
   type Channel,
   type ChannelCall,
@@ -32,6 +33,7 @@ import {
   unlessLate,
 } from './errors.js';
 import { NO_HEADER } from './seen-data.js';
+import type { Shareable, SharedCalls } from './shared-calls.js';
 import { SharedGets } from './shared-gets.js';
 import type { Answer, CallOptions, Login, Token } from './types.js';
 
@@ -107,7 +109,7 @@ interface Request<T> {
 export class Calls {
   #retryBudget = MAX_RETRY_BUDGET;
   readonly #timeouts: Deadlines;
-  readonly #sharedGets = new Map<Channel, SharedGets>();
+  readonly #shared = new Map<Channel, Record<Sharing['way'], SharedCalls>>();
 
   constructor(
     readonly clock: TimeoutClock,
@@ -119,7 +121,8 @@ export class Calls {
     this.#timeouts = new Deadlines(clock);
     for (const { channel } of endpoints.all) {
       if (channel.hasCheapCalls) continue;
-      this.#sharedGets.set(channel, new SharedGets(channel, clock, this.#timeouts));
+      const gets = new SharedGets(channel, this.#timeouts);
+      this.#shared.set(channel, { gets, batches: new Batches(channel, clock) });
     }
   }
 
@@ -143,7 +146,7 @@ export class Calls {
       waitForReady = false,
     } = options;
     const bytes = method.request.encode(message);
-    const get = this.#sharedGets.size > 0 ? toGet(method, message) : undefined;
+    const sharing = this.#shared.size > 0 && sharingOf(method, message, bytes, options);
     const { all } = this.endpoints;
     const canFailOver = all.length > 1 || (waitForReady && all[0]?.channel.reconnect !== undefined);
     const isLimited = !options.isUrgent && !method.blocking;
@@ -158,7 +161,7 @@ export class Calls {
       isMovable: isIdempotent && waitForReady,
       splitsTime: isIdempotent && canFailOver,
       send: async ({ channel }, call) => {
-        const shared = get && this.#sharedGets.get(channel)?.get(call, get);
+        const shared = sharing && this.#shared.get(channel)?.[sharing.way].send(call, sharing);
         if (shared) return this.#toAnswer((await shared) as Response, call);
         const response = await (method.clientStreams
           ? sendOnStream(channel, call, bytes)
@@ -372,10 +375,25 @@ export class Authenticator {
   }
 }
 
-/** Returns a copy of the request if it reads a single key. */
-function toGet({ path }: Route, message: unknown): Input<RangeRequest> | undefined {
+interface Sharing extends Shareable {
+  readonly way: 'gets' | 'batches';
+}
+
+/** Returns how a call can share a request with others, or undefined if it must go alone. */
+function sharingOf(
+  method: Pick<Method, 'path' | 'batched' | 'response'>,
+  message: unknown,
+  bytes: Buffer,
+  { isHarmless, isUrgent }: CallOptions,
+): Sharing | undefined {
   const range = message as Input<RangeRequest>;
-  return path === KVService.Range.path && !range.rangeEnd ? { ...range } : undefined;
+  if (method.path === KVService.Range.path && !range.rangeEnd) {
+    return { way: 'gets', method, bytes, kind: range.serializable ? 'local' : 'read' };
+  }
+  if (!method.batched || isUnbounded(range)) return undefined;
+  // A member has a queue for each of these, and a batch takes as long as its slowest call.
+  const kind = isHarmless ? 'read' : isUrgent ? 'urgent' : 'write';
+  return { way: 'batches', method, bytes, kind };
 }
 
 function canRepeat(thrown: unknown): thrown is ClientError {

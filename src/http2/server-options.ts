@@ -5,6 +5,9 @@ import type { CallStatus, ServiceTable, StreamHandler, UnaryHandler } from '../r
 import type { ReceiveLimit } from '../rpc/receive-limit.js';
 import type { OutputPool } from './output.js';
 
+/** The upper limit for `--max-concurrent-streams`. */
+export const MAX_CONCURRENT_STREAMS = 32_768;
+
 export interface GrpcServerOptions {
   /** The services that clients can call. */
   readonly table: ServiceTable;

@@ -8,7 +8,7 @@ import { ReceiveLimit } from '../rpc/receive-limit.js';
 import { Status } from '../rpc/status.js';
 import { OutputPool } from './output.js';
 import { ServerConnection } from './server-connection.js';
-import type { GrpcServerOptions, MeteredHandler, ServerContext } from './server-options.js';
+import { type GrpcServerOptions, MAX_CONCURRENT_STREAMS, type MeteredHandler, type ServerContext } from './server-options.js';
 
 /**
  * How long a client may be silent before it is pinged, and how long it may take to answer. These
@@ -19,8 +19,6 @@ const KEEPALIVE_TIMEOUT_MS = 20_000;
 
 /** The flow control window for the requests of one call. */
 const WINDOW_BYTES = 256 * 1024;
-/** The upper limit for `--max-concurrent-streams`. */
-const MAX_CONCURRENT_STREAMS = 32_768;
 
 /**
  * How often deadlines and timeouts are checked. The check need not be precise, because clients

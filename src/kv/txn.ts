@@ -1,4 +1,4 @@
-import { MAX_SHARED_GETS } from '../lib/limits.js';
+import { MAX_SHARED_CALLS } from '../lib/limits.js';
 import type { Gathered } from '../lib/parts.js';
 import type {
   DeleteRangeRequest,
@@ -60,7 +60,7 @@ export function isReadOnlyTxn(request: TxnRequest): boolean {
 /** Whether a transaction only reads a few single keys, as the client's shared gets do. */
 export function isMultiGet({ compare, success, failure }: TxnRequest): boolean {
   if (compare.length + failure.length > 0) return false;
-  if (success.length === 0 || success.length > MAX_SHARED_GETS) return false;
+  if (success.length === 0 || success.length > MAX_SHARED_CALLS) return false;
   return success.every(
     ({ request }) => request?.case === 'requestRange' && !request.value.rangeEnd,
   );

@@ -95,7 +95,7 @@ export const CACHE_BYTES = 64 * 1024 * 1024;
 export const MAX_UNFLUSHED_BYTES = 16 * 1024 * 1024;
 
 /**
- * How many gets a client sends in one transaction. More would save little, and the response could
- * be very large. A member schedules such a transaction like a get, and a larger one like a list.
+ * How many calls share a request. More would save little, and the response could be very large. A
+ * member schedules a transaction of this many gets like a get, and a larger one like a list.
  */
-export const MAX_SHARED_GETS = 32;
+export const MAX_SHARED_CALLS = 32;

@@ -18,6 +18,8 @@ export interface MethodRules {
   readonly local?: boolean;
   /** @internal */
   readonly blocking?: boolean;
+  /** @internal */
+  readonly batched?: boolean;
 }
 
 /** A method of a gRPC service. */
@@ -50,6 +52,7 @@ const DEFAULTS: Required<MethodRules> = {
   onLearner: false,
   local: false,
   blocking: false,
+  batched: false,
 };
 
 export function defineMethod<Request, Response>(

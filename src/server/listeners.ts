@@ -13,12 +13,11 @@ import type { Member } from '../member/member.js';
 import type { MetricsSources } from '../metrics/metrics.js';
 import { connectionLimitsOfProcess, descriptorLimit, MIN_DESCRIPTORS } from '../net/descriptors.js';
 import { assertCanListen } from '../net/listener.js';
-import { CallMeters } from '../rpc/call-meters.js';
 import type { ServiceTable } from '../rpc/handlers.js';
 import { API, type Setup } from './keys.js';
 
 /** The components that the listeners need in order to serve requests. */
-export interface ListenerParts extends Omit<MetricsSources, 'calls' | 'connections' | 'health'> {
+export interface ListenerParts extends Omit<MetricsSources, 'connections' | 'health'> {
   readonly member: Member;
   readonly table: ServiceTable;
   readonly budget: MemoryBudget;
@@ -39,13 +38,12 @@ export async function openClientListeners(
 ) {
   const { config, clientTls } = setup;
   const { listenClientHttpUrls, shutdownGraceMs } = config;
-  const { member, table, budget, serving } = parts;
+  const { member, table, budget, serving, calls } = parts;
   const logger = setup.logger.child(API);
-  const calls = new CallMeters(config.metrics === 'extensive');
   const limits = connectionLimits();
   const connections = new ConnectionBudget(limits.clients);
   const health = { successes: 0, failures: 0 };
-  const sources = { ...parts, calls, connections, health };
+  const sources = { ...parts, connections, health };
   const metrics = async () => (await import('../metrics/page.js')).memberMetricsText(sources);
   if (clientSideUrls(config).length === 0) {
     return { metrics, clientUrls: [], httpUrls: [], disconnectClients: null };

@@ -7,6 +7,7 @@ import { ScheduledBackups } from '../backup/schedule.js';
 import { openBackupStore } from '../backup/stores/location.js';
 import { ConfigError } from '../config/errors.js';
 import { heapLimits } from '../config/heap.js';
+import { MAX_CONCURRENT_STREAMS } from '../http2/server-options.js';
 import { SystemClock } from '../lib/clock.js';
 import { asError } from '../lib/errors.js';
 import { type Logger, RoutineWarning } from '../lib/logger.js';
@@ -14,6 +15,7 @@ import { onAbort } from '../lib/on-abort.js';
 import type { MemberSignals } from '../lifecycle/ports.js';
 import { expireRestoreAlarm } from '../member/maintenance/restore-alarm.js';
 import type { Member } from '../member/member.js';
+import { CallMeters } from '../rpc/call-meters.js';
 import { monitorCertificates } from './certificate-expiry.js';
 import { API, certificatesInUse } from './keys.js';
 import { type ListenerParts, openClientListeners } from './listeners.js';
@@ -38,8 +40,9 @@ interface Running
  */
 export async function serveClients(startup: Startup, running: Running) {
   const { logger, resources } = startup;
-  const { member, audit, failed, stopping } = running;
-  const services = await openServices(startup, member, audit);
+  const { member, failed, stopping } = running;
+  const calls = new CallMeters(startup.config.metrics === 'extensive');
+  const services = await openServices(startup, running, calls);
   resources.add(() => services.audit?.close());
   const backups = scheduledBackups(startup, member);
   member.reporter.certificateFindings = await monitorCertificates(startup);
@@ -60,6 +63,7 @@ export async function serveClients(startup: Startup, running: Running) {
   const parts = {
     ...running,
     ...services,
+    calls,
     serving: hasRoot.then(() => untilServing(member, caughtUp, logger)),
     backups,
     certificates: () => certificatesInUse(startup),
@@ -107,7 +111,7 @@ async function initialRoot({ rootPassword, config, logger }: Startup, member: Me
 }
 
 /** Creates the gRPC services of the client API. */
-async function openServices(startup: Startup, member: Member, audit: AuditLog | null) {
+async function openServices(startup: Startup, { member, audit }: Running, meters: CallMeters) {
   const { config, jwtKeys } = startup;
   const logger = startup.logger.child(API);
   const tracing = await openTracing(startup, logger);
@@ -115,6 +119,8 @@ async function openServices(startup: Startup, member: Member, audit: AuditLog | 
   const tokens =
     jwtKeys && new (await import('../api/auth/jwt-tokens.js')).JwtTokens(member, jwtKeys, logger);
   return clientServices(member, logger, {
+    meters,
+    servesBatches: config.maxConcurrentStreams >= MAX_CONCURRENT_STREAMS,
     maxTxnOps: config.maxTxnOps,
     maxRequestBytes: config.maxRequestBytes,
     maxReplyBytes: config.maxResponseBytes || heapLimits().replyBytes,

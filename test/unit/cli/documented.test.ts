@@ -119,6 +119,7 @@ test('completes commands, flags and values', async () => {
     'json',
     'fields',
     'table',
+    'yaml',
   ]);
 });
 

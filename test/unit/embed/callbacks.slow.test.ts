@@ -19,7 +19,7 @@ for (const [ending, write] of Object.entries({ throws: fail, rejects: async () =
     t.after(() => stop.abort());
     const starting = startNode({
       listenPeerUrls: [`http://127.0.0.1:${await freePort()}`],
-      cluster: { discover, secret: 'a secret that is long enough for this test' },
+      cluster: { discover, secret: 'a-secret-that-is-long-enough-for-this-test' },
       temporary: 'test',
       logger: { info: write as () => void, warn: fail, error: fail },
       signal: stop.signal,
