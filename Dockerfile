@@ -1,7 +1,7 @@
 # Runs one raftkv member. The first stage builds the program, so the final image contains neither
 # the compiler nor the sources.
 
-FROM node:24-bookworm-slim AS build
+FROM node:26-bookworm-slim AS build
 WORKDIR /src
 COPY package.json package-lock.json ./
 RUN npm ci --ignore-scripts
@@ -16,7 +16,7 @@ ARG SOURCE_COMMIT
 # NOTIFY_SOCKET.
 RUN npm run build && npm pkg delete devDependencies peerDependenciesMeta && npm prune --ignore-scripts
 
-FROM node:24-bookworm-slim
+FROM node:26-bookworm-slim
 # MALLOC_ARENA_MAX, NODE_OPTIONS: see "Memory" in docs/explanation/space-and-memory.md
 # RAFTKV_IMAGE_VOLUME turns on the defaults in src/config/image.ts. Set no option here, because a
 # variable would override the user's configuration file.

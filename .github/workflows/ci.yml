@@ -25,7 +25,7 @@ jobs:
         with:
           fetch-depth: 0 # for the commits of the releases
           persist-credentials: false
-      # .ci/run switches to these versions. The slow tests run with 24, as the image does.
+      # .ci/run switches to these versions.
       - uses: actions/setup-node@v4
         with: { node-version: 22, check-latest: true }
       - run: echo "NODE_22=$(dirname "$(command -v node)")" >>"$GITHUB_ENV"
@@ -33,12 +33,12 @@ jobs:
         with: { node-version: 24, check-latest: true }
       - run: echo "NODE_24=$(dirname "$(command -v node)")" >>"$GITHUB_ENV"
       - uses: actions/setup-node@v4
-        with: { node-version: 26, check-latest: true }
-      - run: echo "NODE_26=$(dirname "$(command -v node)")" >>"$GITHUB_ENV"
-      # The oldest supported version.
+        with: { node-version: 20, check-latest: true }
+      - run: echo "NODE_20=$(dirname "$(command -v node)")" >>"$GITHUB_ENV"
+      # The version of the image.
       - uses: actions/setup-node@v4
         with:
-          node-version: 20
+          node-version: 26
           cache: npm
       - uses: actions/setup-go@v5
         with:
@@ -83,9 +83,7 @@ jobs:
       fail-fast: false
       matrix:
         os: [windows-2025, macos-15, ubuntu-24.04-arm]
-        node: [22]
-        include:
-          - { os: ubuntu-24.04, node: 26 }
+        node: [26]
     runs-on: ${{ matrix.os }}
     timeout-minutes: 20
     steps:

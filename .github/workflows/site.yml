@@ -25,7 +25,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v4
         with:
-          node-version: 24
+          node-version: 26
       - run: npm ci --ignore-scripts && npm ci --ignore-scripts --prefix scripts/site
       - run: npm run build --prefix scripts/site
       - run: npm test --prefix scripts/site

@@ -4,7 +4,7 @@
 #   npm pack --pack-destination "$context"
 #   docker build --file examples/kubernetes/Dockerfile --tag api:1 "$context"
 
-FROM node:24-bookworm-slim
+FROM node:26-bookworm-slim
 ENV NODE_ENV=production
 WORKDIR /app
 COPY raftkv-*.tgz ./

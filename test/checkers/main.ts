@@ -15,7 +15,7 @@ const someOf = <T extends string>(choices: T[], describe: string) =>
   ({ array: true, choices, default: choices, defaultDescription: 'all', describe }) as const;
 
 async function repeat(times: number, check: () => Promise<void>): Promise<void> {
-  if (missing('go')) throw new Error('this check needs Go 1.26 or newer in the PATH');
+  if (missing('go')) throw new Error('this check needs Go 1.27 or newer in the PATH');
   for (let round = 0; round < times; round++) await check();
 }
 

@@ -19,7 +19,7 @@ members whose leaders are killed and paused; nothing that it has acknowledged ma
 raftkv runs with --join. CLUSTER_BOOTSTRAP=static in the environment selects --initial-cluster.
 CLUSTER_PROGRAM=etcd runs the API server on etcd.
 
-Needs Go 1.26 or newer, kubectl, etcd 3.7 (node scripts/etcd.js) and a built raftkv. The first run downloads and compiles Kubernetes, which takes
+Needs Go 1.27 or newer, kubectl, etcd 3.7 (node scripts/etcd.js) and a built raftkv. The first run downloads and compiles Kubernetes, which takes
 10 minutes of CPU time and 2 GB of disk. The exit code is 0 if raftkv passed.`;
 
 const { values } = parseArgs({
