@@ -100,6 +100,19 @@ export const RECIPE_TASKS = [
   contention('# calls wait for one semaphore', PERMITS, (c, name, work) =>
     c.semaphore(name, PERMITS).withPermit(work),
   ),
+  task({
+    name: '# coordinators wait for one semaphore',
+    size: 50,
+    prepare: (setting) => setting,
+    async library(_, { member, prefix, size }) {
+      const wait = async (): Promise<boolean> => {
+        await using own = createCoordinator({ client: member.admin });
+        return await own.semaphore(`${prefix}name`, PERMITS).withPermit(() => setImmediate(true));
+      };
+      return countTrue(await Promise.all(Array.from({ length: size }, wait)));
+    },
+    check: equalsSize,
+  }),
   contention('# calls wait for one read-write lock', Infinity, (c, name, work, index) => {
     const lock = c.readWriteLock(name);
     return index % READS_PER_WRITE === 0 ? lock.withWrite(work) : lock.withRead(work);

@@ -63,6 +63,15 @@ const READ_TASKS = [
     check: (found, stored) => areAll(found.reverse(), stored),
   }),
   task({
+    name: `list # keys in descending pages of ${PAGE_KEYS}`,
+    size,
+    prepare,
+    api: (api, { prefix }) => list(api, prefix, { sortOrder: 'DESCEND' }, PAGE_KEYS),
+    library: async (c, { prefix }) =>
+      pairsOf(await c.list(prefix, { order: 'descending', pageSize: PAGE_KEYS })),
+    check: (found, stored) => areAll(found.reverse(), stored),
+  }),
+  task({
     name: 'find the least value of # keys',
     size,
     prepare,

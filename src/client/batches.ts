@@ -35,7 +35,8 @@ export class Batches extends SharedCalls {
     const { session } = this.channel;
     this.#goAlone();
     try {
-      await this.channel.unary({ path, timeoutMs: PROBE_MS }, EMPTY);
+      const bytes = await this.channel.unary({ path, timeoutMs: PROBE_MS }, EMPTY);
+      if (!response.decode(bytes).isServed) return;
       this.#session = session;
       this.#nextProbeAt = -Infinity;
     } catch {
@@ -64,7 +65,9 @@ export class Batches extends SharedCalls {
     try {
       const bytes = await this.channel.unary(call, request.encode({ requests }));
       const { responses } = response.decode(bytes);
-      if (responses.length !== calls.length) throw new MalformedMessageError('outcomes are missing');
+      if (responses.length !== calls.length) {
+        throw new MalformedMessageError('outcomes are missing');
+      }
       this.adapt(bytes.length / calls.length);
       for (const [index, one] of calls.entries()) this.#settle(one, responses[index]!);
     } catch (thrown) {
@@ -108,7 +111,9 @@ function whenAllCancelled(calls: readonly SharedCall[]): AbortSignal | undefined
 }
 
 /** Whether a request reads or deletes a range of any size, and could keep the others waiting. */
-export function isUnbounded(message: Input<TxnRequest & DeleteRangeRequest & { limit: number }>): boolean {
+export function isUnbounded(
+  message: Input<TxnRequest & DeleteRangeRequest & { limit: number }>,
+): boolean {
   const { rangeEnd, limit, success, failure } = message;
   const hasUnbounded = (operations: typeof success) =>
     operations?.some(({ request: inner }) => isUnbounded((inner?.value ?? {}) as typeof message));

@@ -1,12 +1,13 @@
 import type { Clock } from '../lib/clock.js';
-import { MAX_SHARED_CALLS } from '../lib/limits.js';
+import { MAX_BATCH_BYTES, MAX_SHARED_CALLS } from '../lib/limits.js';
 import { onAbort } from '../lib/on-abort.js';
 import type { Method } from '../rpc/service.js';
 import { CANCELLED, type Channel, type ChannelCall } from './channel.js';
 import { aborted, noAnswer } from './errors.js';
 
-/** Larger messages save little per byte, and would delay their small calls. */
-const MAX_REQUEST_BYTES = 64 * 1024;
+/** This leaves room for what a batch adds to its requests. */
+const MAX_REQUEST_BYTES = MAX_BATCH_BYTES / 2;
+/** A larger response saves little per byte, and would delay its small values. */
 const MAX_RESPONSE_BYTES = 256 * 1024;
 
 /** A request, and how it may be shared. */

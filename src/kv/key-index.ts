@@ -105,6 +105,13 @@ export class KeyIndex {
     );
   }
 
+  /** Like `visit`, but from the last of these keys to the first. */
+  visitBackwards(from: KeyString, end: KeyString | null, visitor: KeyVisitor): void {
+    for (const [key, history] of this.#tree.entriesReversed(end ?? undefined, [], end !== null)) {
+      if (compareKeys(key, from) < 0 || visitor(key, history)) return;
+    }
+  }
+
   /**
    * The number of existing keys from `from` to `end`. Takes about the same time for any number of
    * keys.
@@ -153,15 +160,20 @@ export function* visitInSteps(
   end: KeyString | null,
   visitor: KeyVisitor,
   budget: StepBudget,
+  isBackwards = false,
 ): Steps<void> {
-  for (let next: KeyString | null = from; next !== null;) {
-    const start: KeyString = next;
-    next = null;
-    index.visit(start, end, (key, history) => {
+  for (;;) {
+    let isPaused = false;
+    const visitOrPause: KeyVisitor = (key, history) => {
       if (visitor(key, history)) return true;
-      if (budget.isOver) next = keyAfter(key);
-      return next !== null;
-    });
-    if (next !== null) yield;
+      if (!budget.isOver) return false;
+      if (isBackwards) end = key;
+      else from = keyAfter(key);
+      return (isPaused = true);
+    };
+    if (isBackwards) index.visitBackwards(from, end, visitOrPause);
+    else index.visit(from, end, visitOrPause);
+    if (!isPaused) return;
+    yield;
   }
 }

@@ -256,8 +256,10 @@ class RangeRead {
     this.limit.assertKept();
     const count = this.#knownCount ?? this.#scanCount;
     if (this.#more && this.#pageEnd) {
-      const next = keyAfter(this.#pageEnd.key);
-      this.pageCounts?.add(at, next, request.rangeEnd, count - this.#pageEnd.count);
+      const { key } = this.#pageEnd;
+      const rest = count - this.#pageEnd.count;
+      if (isBackwards(request)) this.pageCounts?.add(at, request.key, key, rest);
+      else this.pageCounts?.add(at, keyAfter(key), request.rangeEnd, rest);
     }
     const last = encodeRangeBody(this.#kvs.splice(0), this.#more, count);
     return this.#parts?.add(last).finish() ?? last;
@@ -289,6 +291,7 @@ class RangeRead {
       exclusiveEnd(request.key, request.rangeEnd),
       visit,
       budget,
+      isBackwards(request),
     );
     while (scan.next().done !== true) {
       // Keys beyond the limit are removed early, so that their values do not fill the memory.
@@ -378,11 +381,15 @@ class RangeRead {
 }
 
 /**
- * Whether the result must be in an order other than ascending key order. If the request has a sort
+ * Whether the result must be in an order other than that of the keys. If the request has a sort
  * target but no sort order, the result is sorted by that target in ascending order.
  */
-function needsSort({ sortTarget, sortOrder }: RangeRequest): boolean {
-  return sortTarget !== SortTarget.KEY || sortOrder === SortOrder.DESCEND;
+function needsSort({ sortTarget }: RangeRequest): boolean {
+  return sortTarget !== SortTarget.KEY;
+}
+
+function isBackwards({ sortTarget, sortOrder }: RangeRequest): boolean {
+  return sortTarget === SortTarget.KEY && sortOrder === SortOrder.DESCEND;
 }
 
 /**

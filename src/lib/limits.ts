@@ -99,3 +99,5 @@ export const MAX_UNFLUSHED_BYTES = 16 * 1024 * 1024;
  * member schedules a transaction of this many gets like a get, and a larger one like a list.
  */
 export const MAX_SHARED_CALLS = 32;
+/** A larger batch saves little per byte, and its large calls would delay the small ones. */
+export const MAX_BATCH_BYTES = 128 * 1024;

@@ -7,7 +7,7 @@ import { describe, test, type TestContext } from 'node:test';
 import { gunzipSync } from 'node:zlib';
 import protobuf from 'protobufjs';
 import { restoreBackup } from '../../src/backup/restore/manual.js';
-import { isBelow } from '../../src/lib/version.js';
+import { isBelow, OLDEST_PEER_VERSION } from '../../src/lib/version.js';
 import { METHODS } from '../../src/rpc/generated/methods.js';
 import { PeerMessage } from '../../src/rpc/generated/raftkv.raft.js';
 import { ProtocolText } from '../../src/rpc/status.js';
@@ -142,52 +142,55 @@ for (const release of readdirSync(RELEASES)) {
   });
 }
 
-describe(`the messages of release ${LATEST}`, () => {
-  const expected = expectedOf(LATEST);
-  const messages = linesOf(filesOf(LATEST).messages).map(parseRecorded);
-  const schema = linesOf(filesOf(LATEST).schema);
-  const protos = new protobuf.Root();
-  protos.resolvePath = (origin, target) => root.resolvePath(origin, target);
-  protos.loadSync('join.proto');
+for (const release of readdirSync(RELEASES).filter((name) => !isBelow(name, OLDEST_PEER_VERSION))) {
+  describe(`the messages of release ${release}`, () => {
+    const expected = expectedOf(release);
+    const messages = linesOf(filesOf(release).messages).map(parseRecorded);
+    const schema = linesOf(filesOf(release).schema);
+    const protos = new protobuf.Root();
+    protos.resolvePath = (origin, target) => root.resolvePath(origin, target);
+    protos.loadSync('join.proto');
 
-  function isReserved(schemaLine: string): boolean {
-    const [, type, number] = /^([\w.]+): .* = (\d+)$/.exec(schemaLine) ?? [];
-    const ranges = (type && (protos.lookupType(type).reserved as [number, number][])) || [];
-    return ranges.some(([first, last]) => first <= Number(number) && Number(number) <= last);
-  }
-
-  test('its snapshot and entries give a follower the data of the leader', async (t) => {
-    const clusterId = BigInt(expected.cluster.clusterId);
-    const member = await followerAfter(t, messages.filter(isReplayed), clusterId);
-    assert.deepEqual(describeCluster(member), expected.cluster);
-    const backup = await member.openBackup();
-    const chunks: Buffer[] = [];
-    for (let chunk; (chunk = await backup.nextChunk()) !== null;) chunks.push(chunk);
-    assert.deepEqual(await dataOfBackup(t, Buffer.concat(chunks)), expected.data);
-  });
-
-  test('its messages have the same kinds, and are encoded in the same way', () => {
-    for (const message of messages) {
-      const { receiver, kinds, bytes } = message;
-      if (receiver !== '-') assert.deepEqual(kindsOf(bytes), kinds);
-      assert.deepEqual(encodeAgain(message), bytes, kinds.join());
+    function isReserved(schemaLine: string): boolean {
+      const [, type, number] = /^([\w.]+): .* = (\d+)$/.exec(schemaLine) ?? [];
+      const ranges = (type && (protos.lookupType(type).reserved as [number, number][])) || [];
+      return ranges.some(([first, last]) => first <= Number(number) && Number(number) <= last);
     }
-  });
 
-  test('its methods and fields keep their numbers and types, or their numbers are reserved', () => {
-    const current = new Set(schemaLines());
-    assert.deepEqual(
-      schema.filter((line) => !current.has(line) && !isReserved(line)),
-      [],
-    );
-  });
+    test('its snapshot and entries give a follower the data of the leader', async (t) => {
+      const clusterId = BigInt(expected.cluster.clusterId);
+      const member = await followerAfter(t, messages.filter(isReplayed), clusterId);
+      assert.deepEqual(describeCluster(member), expected.cluster);
+      const backup = await member.openBackup();
+      const chunks: Buffer[] = [];
+      for (let chunk; (chunk = await backup.nextChunk()) !== null;) chunks.push(chunk);
+      assert.deepEqual(await dataOfBackup(t, Buffer.concat(chunks)), expected.data);
+    });
 
-  test('a new field has new fixtures: `node scripts/tool.js test/compatibility` writes them', () => {
-    assert.deepEqual(
-      schemaLines().filter((line) => !schema.includes(line)),
-      [],
-    );
+    test('its messages have the same kinds, and are encoded in the same way', () => {
+      for (const message of messages) {
+        const { receiver, kinds, bytes } = message;
+        if (receiver !== '-') assert.deepEqual(kindsOf(bytes), kinds);
+        assert.deepEqual(encodeAgain(message), bytes, kinds.join());
+      }
+    });
+
+    test('its methods and fields keep their numbers and types, or their numbers are reserved', () => {
+      const current = new Set(schemaLines());
+      assert.deepEqual(
+        schema.filter((line) => !current.has(line) && !isReserved(line)),
+        [],
+      );
+    });
   });
+}
+
+test('a new field has new fixtures: `node scripts/tool.js test/compatibility` writes them', () => {
+  const schema = linesOf(filesOf(LATEST).schema);
+  assert.deepEqual(
+    schemaLines().filter((line) => !schema.includes(line)),
+    [],
+  );
 });
 
 /** The files of a data directory, except for its lock. */

@@ -6,12 +6,16 @@ import { SimpleTokens } from '../../src/api/auth/simple-tokens.js';
 import { clientServices } from '../../src/api/services.js';
 import { AuthOperation, CommandKind, encodeAuthCommand } from '../../src/kv/commands.js';
 import { silentLogger } from '../../src/lib/logger.js';
+import { joined } from '../../src/lib/parts.js';
 import { promised } from '../../src/member/api.js';
 import { AS_ROOT } from '../../src/member/auth.js';
 import { Member } from '../../src/member/member.js';
 import * as etcd from '../../src/rpc/generated/etcdserverpb.js';
+import { KVService } from '../../src/rpc/generated/etcdserverpb.js';
 import { METHODS } from '../../src/rpc/generated/methods.js';
+import { BatchService } from '../../src/rpc/generated/raftkv.batch.js';
 import { RestoreRequest_Step as Step } from '../../src/rpc/generated/raftkv.status.js';
+import type { CallStatus } from '../../src/rpc/handlers.js';
 import type { Method } from '../../src/rpc/service.js';
 import { TestCall, withToken, wordOf } from '../unit/api/auth/support.js';
 import { FakeStream } from '../unit/api/services/watch-support.js';
@@ -33,6 +37,10 @@ const requests = (memberId: bigint): Record<string, object | null> => ({
   'KV/Put': { key: 'k' },
   'KV/DeleteRange': { key: 'k' },
   'KV/Txn': { success: [{ request: { case: 'requestRange', value: { key: 'secret' } } }] },
+  'Batch/Execute': {
+    requests: [{ path: KVService.Put.path, request: KVService.Put.request.encode({ key: 'k' }) }],
+  },
+  'Health/List': null,
   'KV/Compact': { revision: 1 },
   'Watch/Watch': { requestUnion: { case: 'createRequest', value: { key: 'secret' } } },
   'Lease/LeaseGrant': { TTL: 60 },
@@ -120,7 +128,13 @@ async function cluster() {
     return (method: Method, request: object, call: TestCall): void => {
       const record = (outcome: string) => outcomes.set(nameOf(method), outcome);
       const bytes = method.request.encode(request);
-      table.unary.get(method.path)?.(bytes, call, (failure) => record(wordOf(failure)));
+      table.unary.get(method.path)?.(bytes, call, (failure, response) => {
+        const isBatch = method.path === BatchService.Execute.path;
+        const [inner] = isBatch
+          ? BatchService.Execute.response.decode(joined(response!)).responses
+          : [];
+        record(wordOf(inner?.code ? (inner as CallStatus) : failure));
+      });
       const stream = Object.assign(new FakeStream(), {
         send(message: Buffer): boolean {
           const { cancelReason } = method.response.decode(message) as { cancelReason?: string };

@@ -45,7 +45,7 @@
     "anyone who reaches this cluster could read and write all keys;"
     "set auth.existingSecret to a secret with a password for root,"
     "or require client certificates with tls.existingSecret and tls.clientCertAuth,"
-    "or accept that with auth.allowUnauthenticated=true (see CHANGELOG.md, 1.0.0-rc.6)"
+    "or accept that with auth.allowUnauthenticated=true"
   ) }}
 {{- end }}
 {{- end }}

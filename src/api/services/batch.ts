@@ -2,7 +2,7 @@ import type { Owner } from '../../admission/callers.js';
 import { CALL_BYTES } from '../../admission/connection-memory.js';
 import type { Clock } from '../../lib/clock.js';
 import { Deadlines } from '../../lib/deadlines.js';
-import { MAX_SHARED_CALLS } from '../../lib/limits.js';
+import { MAX_BATCH_BYTES, MAX_SHARED_CALLS } from '../../lib/limits.js';
 import type { Logger } from '../../lib/logger.js';
 import { type Gathered, LARGE_PART_BYTES, partsOf } from '../../lib/parts.js';
 import { Revocable } from '../../lib/revocable.js';
@@ -54,14 +54,18 @@ export function batchHandler(
   };
 
   const handler: UnaryHandler = (bytes, context, reply) => {
+    if (bytes.length > MAX_BATCH_BYTES) {
+      refuse(`a batch can have ${MAX_BATCH_BYTES} bytes, but this one has ${bytes.length}`);
+    }
     const { requests } = REQUEST.decode(bytes);
     if (requests.length > MAX_SHARED_CALLS) {
       refuse(`a batch can have ${MAX_SHARED_CALLS} requests, but this one has ${requests.length}`);
     }
     const chosen = requests.map(
-      ({ path }) => routes.get(path) ?? refuse(`a batch can only call ${[...routes.keys()].join()}`),
+      ({ path }) =>
+        routes.get(path) ?? refuse(`a batch can only call ${[...routes.keys()].join()}`),
     );
-    if (requests.length === 0) return reply(null, EMPTY);
+    if (requests.length === 0) return reply(null, RESPONSE.encode({ isServed: true }));
     const batch = new Batch(context, reply, deadlines);
     const calls = chosen.map(({ meter }, at) => batch.add(meter, requests[at]!.request.length));
     context.onCancel(() => batch.cancel(), true);

@@ -14,7 +14,7 @@ import { type Command } from '../command.js';
 import { request } from '../connect.js';
 import { consistency, parseArgument, parsed, toggle } from '../flags.js';
 import { findMember } from '../member-names.js';
-import { formatRows, quote } from '../output.js';
+import { formatRows, note, quote } from '../output.js';
 
 const MEMBER_COLUMNS = ['ID', 'STATUS', 'NAME', 'PEER ADDRS', 'CLIENT ADDRS', 'IS LEARNER'];
 
@@ -56,8 +56,8 @@ function listenUrl(advertised: string): string {
 }
 
 export const HOW_TO_START =
-  'Start it with an empty data directory, its client URLs, the secret or certificates for its ' +
-  'peer port, and these settings:';
+  'Start the new member with an empty data directory, its client URLs, the secret or ' +
+  'certificates for its peer port, and the settings below.';
 
 /** Uses double quotes, as etcdctl does, and escapes what a shell would expand within them. */
 export function settingLines(settings: Readonly<Record<string, string>>): string {
@@ -111,7 +111,9 @@ export const memberCommands: readonly Command[] = [
         member.isLearner ? 'added as learner to' : 'added to',
         header,
       );
-      return `${line}\n\n# ${HOW_TO_START}\n${settingLines(joiningSettings(name, member, members))}`;
+      // Scripts pass the lines of stdout to a shell.
+      note(HOW_TO_START);
+      return `${line}\n\n${settingLines(joiningSettings(name, member, members))}`;
     },
   }),
   request({

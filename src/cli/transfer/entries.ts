@@ -6,7 +6,7 @@ import { isUtf8 } from 'node:buffer';
 import { keyOf } from '../../client/messages.js';
 import { ExitCode, Failure } from '../failure.js';
 
-export const MIB = 1024 * 1024;
+const MIB = 1024 * 1024;
 /** No ordinary text begins with a zero byte, whereas secrets do begin with `base64:`. */
 const BINARY = '\0base64:';
 /** JSON permits these characters, but terminals obey them, or editors hide or change them. */

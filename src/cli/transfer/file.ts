@@ -3,15 +3,9 @@ import type { Readable } from 'node:stream';
 import { decodeExactly, decodeText } from '../../lib/decode-text.js';
 import { ExitCode, Failure } from '../failure.js';
 import { readAtMost } from '../stdin.js';
-import {
-  EntryCollector,
-  type FileEntry,
-  MAX_IMPORT_BYTES,
-  MIB,
-  quoted,
-  textOf,
-} from './entries.js';
+import { EntryCollector, type FileEntry, MAX_IMPORT_BYTES, quoted, textOf } from './entries.js';
 
+const MIB = 1024 * 1024;
 /** The parser of YAML needs much more time and memory than that of JSON. */
 const MAX_YAML_BYTES = 8 * MIB;
 /** YAML's limit for a key that stands in front of its colon. */

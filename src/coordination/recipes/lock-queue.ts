@@ -30,11 +30,11 @@ export interface QueueStore {
    * that revision is compacted. `createRevision` is the create revision of the client's own key. If
    * a store omits this method, the client waits for every older key with the queue's prefix, as in
    * etcd.
-   * @param found the older keys with that prefix that the caller has already read. The caller reads
-   *   at most as many keys of each range as the lock has permits.
+   * @param found the older keys with that prefix that the caller has already read. Unless they are
+   *   all, they are at least as many as the lock has permits, and the result need not have more.
    */
   blockers?(
-    found: readonly KeyValue[],
+    found: { readonly kvs: readonly KeyValue[]; readonly areAll: boolean },
     createRevision: number,
     revision: number,
   ): Promise<readonly KeyValue[] | undefined>;
@@ -47,7 +47,14 @@ export interface QueueStore {
     startRevision: number,
     isLast: (key: Buffer) => boolean,
   ): Promise<void>;
+  /** Like `untilDeleted`, for the first deletion of one of these keys. */
+  untilAnyDeleted?(keys: readonly Buffer[], startRevision: number): Promise<void>;
 }
+
+/** A client of a semaphore reads this many older keys per permit. More make a queue long. */
+const KEYS_PER_PERMIT = 4;
+/** Each watch takes memory in a member. */
+const MAX_WATCHED_KEYS = 16;
 
 /** Determines which keys a client waits for. */
 export interface QueueRules {
@@ -138,7 +145,8 @@ export async function enqueue(
   // client only has to wait for the key directly ahead of its own. Read that predecessor here, to
   // save a request in `waitForOwnership`.
   const readsPrevious = rule.permits === 1 && !store.blockers;
-  const oldest = readKeys(rule, { sortOrder: 'ASCEND', limit: rule.permits });
+  const limit = rule.permits;
+  const oldest = readKeys(rule, { sortOrder: 'ASCEND', limit });
   // The two newest keys are the key just created and its predecessor. Read them before the
   // operations in `also`, which could create more keys with the same prefix.
   const neighbours = readsPrevious ? readKeys(rule, { sortOrder: 'DESCEND', limit: 2 }) : oldest;
@@ -153,7 +161,7 @@ export async function enqueue(
   const own = { key, createRevision, lease };
   const read = keysIn(responses.slice(1, 1 + oldest.length));
   const exists = found === null || isSameKey(found, own);
-  const { isOwner, blockers } = await judge(store, rule, own, { revision, exists, read });
+  const { isOwner, blockers } = await judge(store, rule, own, { revision, exists, read, limit });
   const previous = succeeded && readsPrevious ? blockers?.[0] : undefined;
   return { ...own, previous, isOwner, revision, found };
 }
@@ -184,9 +192,11 @@ interface Sighting {
   readonly exists: boolean;
   /** The keys that the operations of `readKeys` have found. */
   readonly read: readonly KeyValue[];
+  /** How many keys of each range were requested. */
+  readonly limit: number;
 }
 
-interface Standing extends Omit<Sighting, 'read'> {
+interface Standing extends Pick<Sighting, 'revision' | 'exists'> {
   readonly isOwner: boolean;
   /** The keys that the client must wait for, newest first. */
   readonly blockers: readonly KeyValue[];
@@ -198,9 +208,10 @@ export async function readStanding(
   rule: QueueRules,
   own: ClientKey,
 ): Promise<Standing> {
+  const limit = rule.permits === 1 ? 1 : rule.permits * KEYS_PER_PERMIT;
   const older = readKeys(rule, {
     sortOrder: 'DESCEND',
-    limit: rule.permits,
+    limit,
     maxCreateRevision: own.createRevision - 1,
     serializable: store.isUpToDate,
   });
@@ -209,7 +220,12 @@ export async function readStanding(
       compare: isUnchanged(own),
       success: older,
     });
-    const sighting = { revision: header.revision, exists: succeeded, read: keysIn(responses) };
+    const sighting = {
+      revision: header.revision,
+      exists: succeeded,
+      read: keysIn(responses),
+      limit,
+    };
     const { isOwner, blockers } = await judge(store, rule, own, sighting);
     if (blockers) return { ...sighting, isOwner, blockers };
   }
@@ -220,10 +236,11 @@ async function judge(
   store: QueueStore,
   { permits, takesAllPermits }: QueueRules,
   { createRevision }: ClientKey,
-  { revision, exists, read }: Sighting,
+  { revision, exists, read, limit }: Sighting,
 ): Promise<{ readonly isOwner: boolean; readonly blockers: readonly KeyValue[] | undefined }> {
-  const older = read.filter((kv) => kv.createRevision < createRevision);
-  const blockers = store.blockers ? await store.blockers(older, createRevision, revision) : older;
+  const kvs = read.filter((kv) => kv.createRevision < createRevision);
+  const found = { kvs, areAll: kvs.length < limit };
+  const blockers = store.blockers ? await store.blockers(found, createRevision, revision) : kvs;
   if (!exists || blockers === undefined) return { isOwner: false, blockers };
   const isOwner = blockers.length < permits && !blockers.some((kv) => takesAllPermits?.(kv));
   return { isOwner, blockers };
@@ -238,6 +255,13 @@ function untilReleased(
 ): Promise<void> {
   const previous = permits === 1 ? blockers[0] : blockers.find((kv) => takesAllPermits?.(kv));
   if (previous) return store.untilDeleted({ key: previous.key }, revision + 1, () => true);
+  // In a long queue, a watch of the prefix would wake each client for each release. A client cannot
+  // get in before one of its `permits` nearest predecessors has left, so it watches only those.
+  const isLong = blockers.length >= permits * KEYS_PER_PERMIT;
+  if (isLong && permits <= MAX_WATCHED_KEYS && store.untilAnyDeleted) {
+    const nearest = blockers.slice(0, permits).map(({ key }) => key);
+    return store.untilAnyDeleted(nearest, revision + 1);
+  }
   const waitedFor = new Set(blockers.map(({ key }) => keyOf(key)));
   return store.untilDeleted(prefixRange(blockedBy), revision + 1, (deleted) => {
     waitedFor.delete(keyOf(deleted));

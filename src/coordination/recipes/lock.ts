@@ -430,19 +430,14 @@ async function waitInQueue(
 }
 
 /** Returns a store that sends the queue's requests as part of `operation`. */
-function queueStore(operation: Operation, { blockers, permits }: Wanted): QueueStore {
+function queueStore(operation: Operation, { blockers }: Wanted): QueueStore {
   const { client } = operation.context;
   return {
     isUpToDate: false, // requests may go to any member
     txn: (txn) => client.txn(txn, operation.harmless), // `joinQueue` sends the only write
-    async blockers(found, createRevision, revision) {
-      if (found.length < permits) {
-        return (await ownAmong(client, blockers, found, operation.series)).reverse();
-      }
-      // If the lock has one permit, it is enough to know the key directly ahead of the client's
-      // key. If the lock has several permits, all older keys must be read, because the deletion of
-      // any of them can free a permit.
-      if (permits === 1 && found.every((kv) => isOwn(blockers, kv))) return found;
+    async blockers({ kvs, areAll }, createRevision, revision) {
+      if (areAll) return (await ownAmong(client, blockers, kvs, operation.series)).reverse();
+      if (kvs.every((kv) => isOwn(blockers, kv))) return kvs;
       const scan = scanAt(client, blockers, { revision }, operation.series);
       const all = await scan.catch(ignoreReason('COMPACTED'));
       return all?.kvs.filter((kv) => kv.createRevision < createRevision).reverse();
@@ -453,6 +448,13 @@ function queueStore(operation: Operation, { blockers, permits }: Wanted): QueueS
         noPut: true,
         isWanted: ({ kv }) => isLast(kv.key),
       });
+    },
+    async untilAnyDeleted(keys, startRevision) {
+      const done = new AbortController();
+      const waits = keys.map((key) =>
+        untilEvent(operation, startRevision, { key, noPut: true, wake: done.signal }),
+      );
+      await Promise.race(waits).finally(() => done.abort(null));
     },
   };
 }

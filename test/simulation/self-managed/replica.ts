@@ -1,5 +1,6 @@
 import { identifyCluster, type InitialMember } from '../../../src/config/initial-cluster.js';
 import { raisedRevision } from '../../../src/kv/timeline.js';
+import { formatId } from '../../../src/lib/ids.js';
 import type { Resources } from '../../../src/lib/resources.js';
 import type { NewIdentity, Policy } from '../../../src/lifecycle/decision.js';
 import { Lifecycle } from '../../../src/lifecycle/lifecycle.js';
@@ -68,6 +69,8 @@ export class Replica extends Machine {
   readonly seenClusters = new Set<bigint>();
   /** The ids of such clusters that have answered its process since it last began to wait. */
   readonly #answered = new Set<bigint>();
+  /** The option `--lost-cluster`. */
+  readonly #lostClusters: string[] = [];
   /** The member that its data directory belongs to. */
   process: MemberProcess | null = null;
   /** Null while its peer port is closed. */
@@ -216,6 +219,8 @@ export class Replica extends Machine {
 
   /** Allows it to bootstrap a cluster again. */
   forgetCluster(): void {
+    const lost = this.world.clusters.established.map(({ id }) => formatId(id));
+    this.#lostClusters.splice(0, Infinity, ...lost);
     this.volume.files.delete(SEEN_CLUSTER_FILE);
     this.seenClusters.clear();
     this.#answered.clear();
@@ -261,7 +266,7 @@ export class Replica extends Machine {
       settings: {
         name,
         zone,
-        lostCluster: [],
+        lostCluster: this.#lostClusters,
         forceNewCluster: false,
         initialCorruptCheck: false,
         hasWalDir: false,

@@ -318,7 +318,7 @@ export class MemberProcess {
     readonly clientPort: number,
     readonly dataDir: string,
     readonly program: Program,
-    readonly args: readonly string[],
+    public args: readonly string[],
   ) {
     this.executable = program === 'etcd' ? 'etcd' : executable;
   }

@@ -21,7 +21,7 @@ test(
         `--peer-key-file=${pairs.get(name)!.key}`,
         `--peer-trusted-ca-file=${authority.ca}`,
         // An attacker with a stolen key would not use the revocation list.
-        `--peer-crl-file=${name === 'm3' ? '' : crl}`,
+        ...(name === 'm3' ? [] : [`--peer-crl-file=${crl}`]),
       ],
     });
     t.after(() => cluster.destroy());

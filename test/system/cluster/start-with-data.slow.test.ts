@@ -54,14 +54,16 @@ test(
         ],
       ],
       [['--initial-cluster=m1,m2'], ['expected name=http']],
-      [
-        ['--initial-cluster=', '--discovery-srv=cluster.invalid'],
-        ['"--discovery-srv","given":"cluster.invalid"'],
-      ],
+      [['--discovery-srv=cluster.invalid'], ['"--discovery-srv","given":"cluster.invalid"']],
     ];
     for (const [args, logged] of starts) {
       await member.terminate();
+      // The two options exclude each other.
+      const isDiscovered = args[0]!.startsWith('--discovery-srv');
+      const usual = member.args;
+      if (isDiscovered) member.args = usual.toSpliced(usual.indexOf('--initial-cluster'), 2);
       member.start(args);
+      member.args = usual;
       await cluster.memberReady(member);
       assert.equal(await idOf(member), id);
       for (const text of logged) {

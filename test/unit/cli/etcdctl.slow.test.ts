@@ -60,6 +60,7 @@ function masked(latin1: string): string {
     .replaceAll(/ *│ */g, '|')
     .replaceAll(/─+/g, '-')
     .replaceAll(/^ETCD_/gm, 'RAFTKV_')
+    .replaceAll(/^RAFTKV_LISTEN_PEER_URLS=.*\n/gm, '') // etcdctl does not print it
     .replaceAll(/127\.0\.0\.1:\d+|localhost:2380/g, 'ADDRESS')
     .replaceAll(/(?<=INITIAL_CLUSTER=")[^"]+/g, (members) => members.split(',').sort().join())
     .replaceAll(/(?<=Member |cluster )[ 0-9a-f]{16}\b/g, 'ID') // short IDs are padded with spaces

@@ -8,6 +8,8 @@ import {
   type ChannelStreamListener,
 } from '../../../src/client/channel.js';
 import { aborted, ClientError } from '../../../src/client/errors.js';
+import { BatchService } from '../../../src/rpc/generated/raftkv.batch.js';
+import { Status } from '../../../src/rpc/status.js';
 
 const definitions = loadSync('rpc.proto', {
   includeDirs: ['proto'],
@@ -97,6 +99,9 @@ export class ScriptedChannel implements Channel {
   }
 
   unary(call: ChannelCall, request: Uint8Array): Promise<Buffer> {
+    if (call.path === BatchService.Execute.path) {
+      return Promise.reject(new ChannelError(Status.UNIMPLEMENTED, 'unknown service'));
+    }
     this.calls.push(call);
     return this.answer(call, request);
   }

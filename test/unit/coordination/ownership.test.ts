@@ -5,6 +5,7 @@ import type { Coordinator } from '../../../src/client.js';
 import type { ClusterClient } from '../../../src/client/cluster-client.js';
 import { opDelete } from '../../../src/client/messages.js';
 import { silentLogger as logger } from '../../../src/lib/logger.js';
+import { KeyValue } from '../../../src/rpc/generated/mvccpb.js';
 import { ElectionService } from '../../../src/rpc/generated/v3electionpb.js';
 import { LockService } from '../../../src/rpc/generated/v3lockpb.js';
 import { testCluster } from '../../../src/testing/index.js';
@@ -223,3 +224,27 @@ for (const [kind, permits] of [
     assert.ok((await acquire(coordinator)).token > deletedAt);
   });
 }
+
+test('a long queue at a semaphore costs each client as much as a short one', async (t) => {
+  const keysPerClient = async (clients: number) => {
+    const { join } = await world();
+    const decode = t.mock.method(KeyValue, 'read').mock;
+    const releases: (() => void)[] = [];
+    const work = () => new Promise<void>((release) => releases.push(release));
+    const all = Array.from({ length: clients }, () =>
+      join().coordinator.semaphore('x', 3).withPermit(work),
+    );
+    for (let left = clients; left > 0; left--) {
+      for (let round = 0; round < 3; round++) await settle();
+      assert.equal(releases.length, Math.min(3, left));
+      // The oldest owner keeps its permit, and the others leave in turn.
+      releases.splice(left % 2 === 0 ? -1 : Math.min(1, left - 1), 1)[0]!();
+    }
+    await Promise.all(all);
+    const count = decode.callCount();
+    decode.restore();
+    return count / clients;
+  };
+  const [short, long] = [await keysPerClient(20), await keysPerClient(120)];
+  assert.ok(short > 0 && long < 2 * short, `${long} keys per client instead of ${short}`);
+});

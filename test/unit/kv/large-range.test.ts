@@ -111,3 +111,24 @@ test('the pages of an older revision have exact counts, and visit each key about
   }
   assert.ok(visits.callCount() < 2.1 * total, `${visits.callCount()} visits`);
 });
+
+test('descending pages visit each key about once, also at an old revision', async (t) => {
+  const driver = await Driver.start();
+  const keys = Array.from({ length: 2_000 }, (_, n) => `k${1000 + n}`);
+  for (const key of ['j', ...keys, 'l']) driver.put(key, '');
+  const { revision } = driver.range({ key: 'j' });
+  driver.put('k2000x', 'later');
+  const visits = t.mock.method(KeyHistory.prototype, 'livePositionAt').mock;
+  const found: string[] = [];
+  for (let more = true; more;) {
+    const page = { rangeEnd: found.at(-1) ?? 'l', limit: 50, sortOrder: SortOrder.DESCEND };
+    const response = RangeResponse.decode(
+      joined(driver.range({ key: 'k', revision, ...page }).body),
+    );
+    assert.equal(response.count, keys.length - found.length);
+    found.push(...response.kvs.map(({ key }) => key.toString()));
+    ({ more } = response);
+  }
+  assert.deepEqual(found, keys.toReversed());
+  assert.ok(visits.callCount() < 3 * keys.length, `${visits.callCount()} visits`);
+});

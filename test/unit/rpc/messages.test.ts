@@ -18,6 +18,7 @@ const files = [
   'raft.proto',
   'join.proto',
   'health.proto',
+  'batch.proto',
 ];
 const reference = loadSync(files, { includeDirs: ['proto'], keepCase: true, longs: String });
 

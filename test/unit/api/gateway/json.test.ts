@@ -14,13 +14,13 @@ const encode = (method: string, json: string) =>
 const converted = (method: string, json: string): string =>
   [...toJson(methodAt(method).request, encode(method, json))].join('');
 
-test('every method has a path in the JSON gateway, except Repair, RangeStream and the standard gRPC methods', () => {
+test('every method has a path in the JSON gateway, except Batch, Repair, RangeStream and the standard gRPC methods', () => {
   const withoutPath = [...METHODS.values()].filter(
     ({ http, service }) => http.length === 0 && !/^(grpc|raftkv\.(raft|join))\./.test(service),
   );
   assert.deepEqual(
     withoutPath.map(({ path }) => path),
-    ['/raftkv.status.Repair/Repair', '/etcdserverpb.KV/RangeStream'],
+    ['/raftkv.batch.Batch/Execute', '/raftkv.status.Repair/Repair', '/etcdserverpb.KV/RangeStream'],
   );
 });
 

@@ -621,3 +621,32 @@ export const ROWS = flatten('', {
   term,
   client,
 });
+
+/** Gives each request of the row that can be part of a batch two companions. The first goes alone. */
+function inBatches(row: CallRow): CallRow {
+  return {
+    ...row,
+    async prepare(stage) {
+      const { client, channel } = stage;
+      const send = await row.prepare(stage);
+      await stage.until('the client sends batches', async () => {
+        await Promise.all([1, 2, 3].map(() => client.put('companion', '')));
+        return channel.methods.filter((method) => method === 'Execute').length > 1;
+      });
+      const call = client.call.bind(client);
+      client.call = (method, request, options) => {
+        const same = { ...options, onUnknownOutcome: undefined };
+        for (let count = method.batched ? 2 : 0; count > 0; count--) {
+          call(KVService.Put, { key: 'companion' }, same).catch(() => undefined);
+        }
+        return call(method, request, options);
+      };
+      return send;
+    },
+  };
+}
+
+/** The calls that write, once more. */
+export const BATCHED_ROWS = ROWS.flatMap(([name, row]): [string, Row][] =>
+  row.kind === 'call' && row.effects ? [[`${name}.batched`, inBatches(row)]] : [],
+);

@@ -6,7 +6,14 @@ import assert from 'node:assert/strict';
 import { test, type TestContext } from 'node:test';
 import { type Call, ClientError, CoordinationError } from '../../../../src/client.js';
 import { watched } from '../support.js';
-import { type BackgroundRow, type CallRow, type EndRow, RELEASE_MS, ROWS } from './rows.js';
+import {
+  type BackgroundRow,
+  BATCHED_ROWS,
+  type CallRow,
+  type EndRow,
+  RELEASE_MS,
+  ROWS,
+} from './rows.js';
 import { DEFAULT_TIMEOUT_MS, Stage } from './stage.js';
 import type { Trouble } from './troubles.js';
 
@@ -35,8 +42,9 @@ interface Cell<Kind> {
 
 /** Declares one test for each row and each of these columns, or for every `step`th cell. */
 export function testColumns(columns: Record<string, Trouble>, step = 1): void {
+  const rows = [...ROWS, ...BATCHED_ROWS];
   for (const [column, [title, trouble]] of Object.entries(columns).entries()) {
-    for (const [name, row] of ROWS.filter((_, index) => (index + column) % step === 0)) {
+    for (const [name, row] of rows.filter((_, index) => (index + column) % step === 0)) {
       void test(`${name}: ${title}`, async (t) => {
         if (row.kind === 'call') await checkCall({ t, name, row, trouble });
         else if (row.kind === 'end') await checkEnd({ t, name, row, trouble });
