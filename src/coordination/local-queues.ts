@@ -13,7 +13,7 @@ export class LocalQueue extends Limiter {
   /** Since when those calls, and the calls before them, have had no answer. */
   unansweredSince: number | undefined;
 
-  constructor(private readonly clock: Clock) {
+  constructor(clock: Clock) {
     super(clock, QUEUE_CAPACITY);
   }
 

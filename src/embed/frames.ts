@@ -12,6 +12,8 @@ const CHUNK_BYTES = 64 * 1024;
  * bytes are waiting for the other side to read them.
  */
 const WINDOW_BYTES = 256 * 1024;
+/** This much is written before the turn ends, so that both threads can work at the same time. */
+const EARLY_BYTES = 8 * 1024;
 const EMPTY = Buffer.alloc(0);
 
 /** A Unix socket, or a pipe in memory. */
@@ -43,7 +45,7 @@ interface FrameSocketListener<Head> {
 /**
  * Sends and receives frames on a socket. A frame consists of a call id, an optional JSON header
  * (the head), and a binary body. Frames that are sent in the same event loop turn are written to
- * the socket together.
+ * the socket together, unless they are many.
  */
 export class FrameSocket<Sent, Received> {
   /** The output buffer. The frames between #start and #end are not written to the socket yet. */
@@ -105,6 +107,7 @@ export class FrameSocket<Sent, Received> {
     copyInto(output, at + PREFIX_BYTES + headBytes, body);
     this.#end += length;
     this.#windowBytes += length;
+    if (this.#end - this.#start >= EARLY_BYTES) this.flush();
     if (this.#isFlushDue) return;
     this.#isFlushDue = true;
     this.clock.defer(this.#endTurn);

@@ -17,12 +17,15 @@ export class Limiter {
   /** The number of tasks that have left so far. */
   departures = 0;
   readonly #waiters = new Denque<Waiter>();
-  readonly #deadlines: Deadlines;
+  /** Created by the first waiter, because each lock has a limiter, and most have no waiters. */
+  #deadlines: Deadlines | undefined;
   /** Negative if the last task that entered was heavier than the remaining capacity. */
   #free: number;
 
-  constructor(clock: Clock, capacity: number) {
-    this.#deadlines = new Deadlines(clock);
+  constructor(
+    protected readonly clock: Clock,
+    capacity: number,
+  ) {
     this.#free = capacity;
   }
 
@@ -41,17 +44,18 @@ export class Limiter {
   async enter(weight: number, deadline: number, signal?: AbortSignal): Promise<boolean> {
     if (this.tryEnter(weight)) return true;
     if (signal?.aborted) return false;
+    const deadlines = (this.#deadlines ??= new Deadlines(this.clock));
     return new Promise((resolve) => {
       const settle = (hasEntered: boolean): void => {
         waiter.settle = null;
-        this.#deadlines.delete(timer);
+        deadlines.delete(timer);
         removeListener?.();
         while (this.#waiters.peekFront()?.settle === null) this.#waiters.shift();
         resolve(hasEntered);
       };
       const giveUp = () => settle(false);
       const waiter: Waiter = { weight, settle };
-      const timer = this.#deadlines.add({
+      const timer = deadlines.add({
         deadline: Math.ceil(deadline / PRECISION_MS) * PRECISION_MS,
         onDeadline: giveUp,
       });

@@ -27,7 +27,7 @@ const LOOKUP_TIMEOUT_MS = 1_000;
 /** Returns a label that names this process and the current time. */
 export function createLabel({ process }: Context): string {
   const { host, pid } = process;
-  return JSON.stringify({ host, pid, since: toDate(process.unixMs()) });
+  return JSON.stringify({ host, pid, since: toDate(process.unixMs()).toISOString() });
 }
 
 export function labelKey(name: string, lease: bigint): string {

@@ -436,6 +436,7 @@ function queueStore(operation: Operation, { blockers }: Wanted): QueueStore {
     isUpToDate: false, // requests may go to any member
     txn: (txn) => client.txn(txn, operation.harmless), // `joinQueue` sends the only write
     async blockers({ kvs, areAll }, createRevision, revision) {
+      if (kvs.length === 0) return kvs;
       if (areAll) return (await ownAmong(client, blockers, kvs, operation.series)).reverse();
       if (kvs.every((kv) => isOwn(blockers, kv))) return kvs;
       const scan = scanAt(client, blockers, { revision }, operation.series);

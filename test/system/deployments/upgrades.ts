@@ -11,8 +11,8 @@ import { OPEN, Release } from './release.js';
 import { assertReplaced, plainRequests } from './support.js';
 import { writeUmbrella } from './umbrella.js';
 
-/** 1.0.0-rc.5. */
-const PREVIOUS_RELEASE = '5b263bda06f623347bd7bc3083754b1c1694f5c4';
+/** 1.0.0-rc.6. */
+const PREVIOUS_RELEASE = 'b3013d0d890ad25749e2288b717e40a4bd819ed8';
 /** It passes the check of the configuration, but no pod has this address. */
 const CANNOT_LISTEN = '--set options.listen-peer-urls=http://192.0.2.7:2380';
 /** Longer than the updater waits before it replaces a pod that is down. */
