@@ -7,8 +7,8 @@ import { ChannelError } from './channel.js';
 import { toClientError } from './errors.js';
 import { type SharedCall, SharedCalls } from './shared-calls.js';
 
-/** The calls of a batch have one deadline, so their own deadlines may differ by only this much. */
-const DEADLINE_STEP_MS = 16;
+/** The calls of a batch have one deadline, so theirs may differ by only this part of a timeout. */
+const DEADLINE_PRECISION = 1 / 64;
 const PROBE_MS = 5_000;
 /** A proxy may log or punish an unknown path, so it gets one at most this often. */
 const PROBE_INTERVAL_MS = 60_000;
@@ -49,8 +49,9 @@ export class Batches extends SharedCalls {
     this.#nextProbeAt = this.clock.now() + PROBE_INTERVAL_MS;
   }
 
-  protected classOf({ deadline }: SharedCall): number {
-    return Math.floor(deadline / DEADLINE_STEP_MS);
+  protected classOf({ call, deadline }: SharedCall): number {
+    const stepMs = 2 ** Math.floor(Math.log2(call.timeoutMs * DEADLINE_PRECISION));
+    return deadline - (deadline % stepMs);
   }
 
   protected isFast(): boolean {

@@ -11,7 +11,7 @@ import {
   type ChannelStreamListener,
   MOVED,
 } from './channel.js';
-import { REFUSED_AFTER_GOAWAY, STREAM_REFUSED } from './errors.js';
+import { aborted, REFUSED_AFTER_GOAWAY, STREAM_REFUSED } from './errors.js';
 import { hasReceivedGoAway, missingBytes } from './grpc-internals.js';
 
 /*
@@ -153,7 +153,8 @@ export class GrpcConnection {
 
   /** Returns the metadata of a call. Throws if the call must not be sent. */
   #prepare({ signal, timeoutMs, requireLeader, token }: ChannelCall): grpc.Metadata {
-    if (this.closed.aborted || signal?.aborted) throw CANCELLED;
+    if (this.closed.aborted) throw aborted('');
+    if (signal?.aborted) throw aborted('', signal);
     const metadata = new grpc.Metadata();
     if (requireLeader) metadata.set('hasleader', 'true');
     if (token !== undefined) metadata.set('token', token);

@@ -1,5 +1,6 @@
 import { computed, signal } from '@preact/signals';
 import type { ComponentChildren } from 'preact';
+import { type Bytes, showKey } from './data/bytes.js';
 
 /** The URL of the page. It contains all state that a user may want to share or to return to. */
 const address = signal(new URL(location.href));
@@ -39,6 +40,10 @@ export function setParameters(changes: Parameters, replaces = false): void {
 
 export function parameter(name: string): string {
   return address.value.searchParams.get(name) ?? '';
+}
+
+export function selectKey(key: Bytes): void {
+  setParameters({ key: showKey(key) });
 }
 
 interface LinkProps {

@@ -3,7 +3,7 @@ import type { EtcdBackup } from '../../backup/format/reader.js';
 import type { Client } from '../../client/client.js';
 import { keyOf, opTxn } from '../../client/messages.js';
 import type { Txn } from '../../client/types.js';
-import { RESERVED } from '../../coordination/recipes/own-keys.js';
+import { RESERVED } from '../../lib/recipe-keys.js';
 import { StringMap } from '../../lib/seeded-map.js';
 import { pluralize } from '../../lib/text.js';
 import { findBackup, keyFileOrVariable, openLocation, withLocalFile } from '../backups.js';

@@ -4,7 +4,7 @@ import { ClientError } from '../../client/errors.js';
 import { keyOf } from '../../client/messages.js';
 import { pagesOf, prefixRange } from '../../client/ranges.js';
 import { wholeNumber } from '../../config/option.js';
-import { RESERVED } from '../../coordination/recipes/own-keys.js';
+import { RESERVED } from '../../lib/recipe-keys.js';
 import { type Command, defineCommand, type Globals } from '../command.js';
 import { explain, withClient } from '../connect.js';
 import { badArguments, ExitCode, Failure } from '../failure.js';

@@ -4,7 +4,7 @@ import { hasReason } from '../../client/errors.js';
 import { keyOf } from '../../client/messages.js';
 import { pagesOf, prefixRange, ZERO_BYTE } from '../../client/ranges.js';
 import type { KeyValue } from '../../client/types.js';
-import { RESERVED } from '../../coordination/recipes/own-keys.js';
+import { RESERVED } from '../../lib/recipe-keys.js';
 import { commandError } from '../failure.js';
 import { bytesOf, type FileEntry, invalidAt, showKey, toBytes } from './entries.js';
 

@@ -4,15 +4,7 @@ import { ApiError, call, Code, hasCode, isReadOnly } from './api.js';
 import { type Bytes, showKeyStart } from './bytes.js';
 import { hasDraftsOf } from './drafts.js';
 import { Live } from './live.js';
-import {
-  ALL_KEYS,
-  covers,
-  isSameScope,
-  onlyKey,
-  type Range,
-  type Scope,
-  within,
-} from './ranges.js';
+import { ALL_KEYS, covers, isSameScope, type Range, type Scope, within } from './ranges.js';
 import { beginLogin, endLogin, perSession, user } from './session.js';
 import {
   describeRange,
@@ -67,18 +59,18 @@ export const liveAccess = perSession(() => new Live(readAccess, REFRESH_MS));
 /** Permits nothing until the user's roles have been read. */
 export const access = computed(() => liveAccess.value.reading.value.value ?? NOTHING);
 
-export function mayRead(range: Range): boolean {
+export function mayRead(range: Range | Bytes): boolean {
   return covers(access.value.readable, range);
 }
 
-export function mayEdit(range: Range): boolean {
+export function mayEdit(range: Range | Bytes): boolean {
   return !isReadOnly.value && covers(access.value.editable, range);
 }
 
 /** For a key that the user has typed. @throws an error that lists the keys that are permitted */
 export function requireEditable(key: Bytes): void {
   const { editable } = access.value;
-  if (covers(editable, onlyKey(key))) return;
+  if (covers(editable, key)) return;
   const permitted = editable.map(describeRange).join(', ') || 'no keys';
   throw new Error(`You may not write ${showKeyStart(key)}. Your roles permit ${permitted}`);
 }
@@ -109,8 +101,8 @@ export async function logIn(name: string, password: string): Promise<void> {
     }
     if (error.code !== Code.UNAVAILABLE) throw error;
     throw new Error(
-      'The login failed because this member has no leader, or cannot reach it. This says nothing ' +
-        'about your password. Try again when a majority of the members is running.',
+      'The login failed because this member has no leader. Your password was not checked. Run ' +
+        '`raftkv status`, start the members that it names, and try again.',
       { cause: error },
     );
   }

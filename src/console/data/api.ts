@@ -25,7 +25,7 @@ export class UnreachableError extends Error {
   }
 }
 
-function throwUnreachable(): never {
+export function throwUnreachable(): never {
   throw new UnreachableError();
 }
 
@@ -164,12 +164,19 @@ function throwFailure(
   throw new ApiError('The member asked for a login, and did not carry out the request.', code);
 }
 
+const TOO_LARGE =
+  'this is more than --max-request-bytes of the members allows, which is 1.5 MiB by default';
+const UNHEALTHY = 'this could cost the majority; start the members that are down, and try again';
+
 /** Returns the message of an error as a sentence. */
 export function formatError(error: unknown): string {
   const text = error instanceof Error ? error.message : String(error);
   return text
     .replace(/^(etcdserver|raftkv): /, '')
     .replace(/^no leader.*/, 'the cluster has no leader')
+    .replace(/^(grpc: received message larger|request is too large).*/, TOO_LARGE)
+    .replace('unhealthy cluster', UNHEALTHY)
+    .replace(/^bcrypt: password length.*/, 'a password can have at most 72 bytes')
     .replace(/^./, (first) => first.toUpperCase())
     .replace(/[^.?*]$/, '$&.');
 }

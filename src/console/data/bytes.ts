@@ -79,6 +79,12 @@ export function markInvisible(text: string): string {
   });
 }
 
+/** Returns a mark for each kind of such characters in a text, apart from tabs and line breaks. */
+export function listInvisible(text: string): string {
+  const kinds = new Set(text.replace(/[\t\n]/g, '').match(INVISIBLE));
+  return shorten([...kinds].map(markInvisible).join(' '), MAX_LISTED_CHARACTERS);
+}
+
 export function toHexDigits(byte: Bytes): string {
   return byte.charCodeAt(0).toString(16).padStart(2, '0');
 }

@@ -66,7 +66,7 @@ interface MembersResponse {
   readonly responding_member_id: string;
   readonly members?: readonly Member[];
   /** The overall assessment of the cluster's health. */
-  readonly verdict?: Verdict;
+  readonly verdict: Verdict;
 }
 
 const REFRESH_MS = 2_000;
@@ -94,15 +94,8 @@ export function nameOf(id: string): string {
 export const serving = computed(() => findMember(cluster.value?.responding_member_id));
 export const leader = computed(() => findMember(serving.value?.status?.leader_id));
 
-const UNKNOWN: Finding = {
-  code: 'UNKNOWN',
-  severity: 'warning',
-  subject: 'cluster',
-  message: 'this member does not report the health of the cluster',
-  remedy: 'run `raftkv status`',
-};
-
-export const verdict = computed<Verdict>(() => cluster.value?.verdict ?? { summary: UNKNOWN });
+/** Read it only after `liveCluster` has a value. */
+export const verdict = computed(() => cluster.value!.verdict);
 
 /** Returns the CSS class that gives a finding its color. */
 export function colorFor({ severity }: Finding): string {

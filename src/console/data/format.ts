@@ -1,9 +1,9 @@
 const UNITS = ['B', 'KiB', 'MiB', 'GiB', 'TiB'];
 
 /** For example `1.5 MiB`. */
-export function size(bytes: number): string {
+export function size(bytes: number | string = 0): string {
   let unit = 0;
-  let amount = bytes;
+  let amount = Number(bytes);
   for (; amount >= 1000 && unit < UNITS.length - 1; unit++) amount /= 1024;
   const decimals = amount >= 100 ? 0 : 1;
   return `${Number(amount.toFixed(decimals))} ${UNITS[unit]}`;

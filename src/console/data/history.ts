@@ -63,13 +63,3 @@ function toVersion({ isDelete, entry }: KeyEvent): Version {
     sizeBytes: entry.value.length,
   };
 }
-
-/** Reads the key as it was at one of its versions. Returns null for a deletion. */
-export function readVersion(
-  key: Bytes,
-  version: Version,
-  history: KeyHistory,
-  signal: AbortSignal,
-) {
-  return readKey(key, signal, Math.max(version.revision, history.compactedAt));
-}

@@ -112,7 +112,7 @@ export async function* scanKeys(
 /** Returns null if the key does not exist, at `revision` if that is given. */
 export async function readKey(
   key: Bytes,
-  signal: AbortSignal,
+  signal?: AbortSignal,
   revision = 0,
 ): Promise<KeyEntry | null> {
   return (await readRange(onlyKey(key), { revision }, signal)).entries[0] ?? null;
@@ -172,7 +172,7 @@ const IMPOSSIBLE_REVISION = -1;
  * would make the request too large for a large value.
  */
 async function isStill(seen: KeyEntry): Promise<object> {
-  const [current = null] = (await readRange(onlyKey(seen.key), {})).entries;
+  const current = await readKey(seen.key);
   return isAt(seen.key, isSameVersion(current, seen) ? seen.modRevision : IMPOSSIBLE_REVISION);
 }
 

@@ -4,6 +4,7 @@ import { call, Code, hasCode } from './api.js';
 import type { Bytes } from './bytes.js';
 import { type KeyEvent, type Mirror, type Position, synchronize } from './changes.js';
 import { serving } from './cluster.js';
+import { number } from './format.js';
 import { type KeyEntry, NO_LEASE, saveKey, scanKeys } from './keys.js';
 import { Live } from './live.js';
 import { ALL_KEYS, covers, type Scope } from './ranges.js';
@@ -118,7 +119,8 @@ export async function forEachInParallel<Item>(
 class LeasedKeys implements Mirror {
   readonly maxLag = 100_000;
   /** The number of leases or keys that the first read has examined so far. */
-  readonly examined = signal(0);
+  readonly #examined = signal(0);
+  readonly progress = computed(() => `Searching … ${number(this.#examined.value)} examined.`);
   readonly live = new Live((signal) => this.read(signal));
   #keys = new Map<Bytes, LeasedKey>();
   #sorted: readonly LeasedKey[] | null = null;
@@ -138,18 +140,18 @@ class LeasedKeys implements Mirror {
    */
   async reload(signal: AbortSignal): Promise<void> {
     const keys = new Map<Bytes, LeasedKey>();
-    this.examined.value = 0;
+    this.#examined.value = 0;
     const ids = covers(this.scope, ALL_KEYS) ? await readLeaseIds(signal) : null;
     if (ids && ids.length <= estimateScanCost()) {
       await forEachInParallel(ids, async (lease) => {
         const found = await readLease(lease, true, signal);
         for (const key of found?.keys ?? []) keys.set(key, { key, lease });
-        this.examined.value++;
+        this.#examined.value++;
       });
     } else {
       for await (const entries of scanKeys(this.scope, true, signal)) {
         for (const entry of entries) record(keys, entry);
-        this.examined.value += entries.length;
+        this.#examined.value += entries.length;
       }
     }
     this.#keys = keys;

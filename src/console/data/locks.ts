@@ -5,27 +5,23 @@
 import { groupBy } from '../../lib/group-by.js';
 import { namesLease } from '../../lib/lease-names.js';
 import { type LockMode, lockOwners, type LockRequest } from '../../lib/lock-owners.js';
+import {
+  type Label,
+  parseLabel,
+  permitsIn,
+  PLAIN_LOCK_VALUE,
+  READ_WRITE_LOCK_VALUE,
+  RESERVED,
+  RUN_KEYS,
+} from '../../lib/recipe-keys.js';
 import { mayRead } from './access.js';
 import { type Bytes, decodeText } from './bytes.js';
 import { deleteKey, type KeyEntry, readKey, readRange } from './keys.js';
 import { forEachInParallel, type LeasedKey } from './leases.js';
 import { withPrefix } from './ranges.js';
 
-const RESERVED = '/@raftkv/';
-const JOB_RUNS = `${RESERVED}job/active/runs/`;
-const LOCK_MARKER = '@raftkv/lock';
-/** Followed by the number of permits. */
-const PERMITS_MARKER = '@raftkv/permits/';
-const READ_WRITE_MARKER = '@raftkv/read-write-lock';
 /** The read-write lock of etcd's Go client ends its keys with a Unix time in nanoseconds. */
 const GO_READER_OR_WRITER = /\/(read|write)\/\d{19}$/;
-
-/** What a raftkv client publishes about itself, in the key `<name>@<ID of its lease>`. */
-interface Label {
-  readonly host: string;
-  readonly pid: number;
-  readonly since: Date;
-}
 
 /** `unknown`: the keys are `<name>/<lease ID>` with values, as elections and services have. */
 export type Kind =
@@ -93,8 +89,8 @@ export async function readCoordination(
     const entry = await readOnce(candidate.leased, signal);
     // The key may have been deleted in the meantime.
     if (!entry) return;
-    const label = parseLabel(candidate.label ? await readOnce(candidate.label, signal) : null);
-    const claim = toClaim(candidate, entry, label);
+    const label = candidate.label && (await readOnce(candidate.label, signal));
+    const claim = toClaim(candidate, entry, parseLabel(decodeText(label?.value ?? '') ?? ''));
     if (claim) claims.push(claim);
     else services.add(candidate.leased);
   });
@@ -131,13 +127,13 @@ function toCandidate(leased: LeasedKey, all: ReadonlyMap<Bytes, LeasedKey>): Can
   // Unlike `hexId`, this keeps a minus sign.
   const suffix = BigInt(lease).toString(16);
   // The value of a job's key is the label.
-  if (key.includes(JOB_RUNS)) {
-    return { leased, name: key.slice(0, key.indexOf(JOB_RUNS)), kind: 'job', label: leased };
+  if (key.includes(RUN_KEYS)) {
+    return { leased, name: key.slice(0, key.indexOf(RUN_KEYS)), kind: 'job', label: leased };
   }
   if (isBookkeeping(leased)) return null;
   const name = key.slice(0, key.lastIndexOf('/'));
   if (beforeLeaseId(leased, '/') !== null) {
-    return { leased, name, kind: 'lock', label: all.get(`${name}@${suffix}`) };
+    return { leased, name, kind: 'lock', label: all.get(`${name}@${key.slice(name.length + 1)}`) };
   }
   if (GO_READER_OR_WRITER.test(key)) {
     return { leased, name, kind: 'read-write lock', label: undefined };
@@ -154,12 +150,10 @@ async function readOnce(leased: LeasedKey, signal: AbortSignal): Promise<KeyEntr
 function toClaim({ name, kind }: Candidate, entry: KeyEntry, label: Label | null): Claim | null {
   const claim = { name, kind, entry, label };
   if (kind === 'read-write lock') return entry.value === '' ? asReaderOrWriter(claim) : null;
-  if (kind !== 'lock' || entry.value === '' || entry.value === LOCK_MARKER) return claim;
-  if (entry.value.startsWith(PERMITS_MARKER)) {
-    const permits = Number(entry.value.slice(PERMITS_MARKER.length));
-    return { ...claim, kind: 'semaphore', permits };
-  }
-  if (entry.value === READ_WRITE_MARKER) return asReaderOrWriter(claim);
+  if (kind !== 'lock' || entry.value === '' || entry.value === PLAIN_LOCK_VALUE) return claim;
+  const permits = permitsIn(entry.value);
+  if (permits !== undefined) return { ...claim, kind: 'semaphore', permits };
+  if (entry.value === READ_WRITE_LOCK_VALUE) return asReaderOrWriter(claim);
   return { ...claim, kind: label ? 'election' : 'unknown' };
 }
 
@@ -168,19 +162,6 @@ function asReaderOrWriter(claim: Claim): Claim {
   const mode = claim.name.endsWith('/write') ? 'write' : 'read';
   const name = claim.name.replace(/\/(read|write)$/, '');
   return { ...claim, name, kind: 'read-write lock', mode };
-}
-
-function parseLabel(entry: KeyEntry | null): Label | null {
-  if (!entry) return null;
-  try {
-    const fields = JSON.parse(decodeText(entry.value) ?? '') as Record<string, unknown>;
-    const { host, pid } = fields;
-    const since = new Date(String(fields['since']));
-    const isValid = typeof host === 'string' && typeof pid === 'number' && !isNaN(since.getTime());
-    return isValid ? { host, pid, since } : null;
-  } catch {
-    return null;
-  }
 }
 
 /** @param claims the claims with one name, oldest first */
@@ -212,7 +193,7 @@ function knownKind(claims: readonly Claim[]): Kind {
 }
 
 function toJobRun(claim: Claim): Participant {
-  const detail = claim.entry.key.slice(claim.name.length + JOB_RUNS.length);
+  const detail = claim.entry.key.slice(claim.name.length + RUN_KEYS.length);
   return { ...claim, standing: 'active', detail };
 }
 
@@ -237,7 +218,7 @@ const unblocked = new WeakSet<KeyEntry>();
  */
 async function checkOwner(claim: Claim, groups: Groups, signal: AbortSignal): Promise<Verdict> {
   const { name, entry, label, mode, permits } = claim;
-  if (entry.value === READ_WRITE_MARKER) return checkReaderOrWriter(claim, groups);
+  if (entry.value === READ_WRITE_LOCK_VALUE) return checkReaderOrWriter(claim, groups);
   if (label || permits !== undefined || unblocked.has(entry)) return { standing: 'active' };
   const range = withPrefix(mode === 'read' ? `${name}/write` : `${name}/`);
   if (!mayRead(range)) return { standing: 'unknown' };
@@ -263,8 +244,10 @@ function checkReaderOrWriter({ name, mode, entry }: Claim, groups: Groups): Verd
 
 /** Deletes a participant's key, but not a later key with the same name. */
 export async function release(seen: KeyEntry): Promise<void> {
-  const { entry } = await deleteKey(seen);
+  const { isSaved, entry } = await deleteKey(seen);
+  if (isSaved) return;
   // If the deletion failed only because the key was modified, try again. The leader of an election
   // may change its value at any time.
-  if (entry?.createRevision === seen.createRevision) await release(entry);
+  if (entry?.createRevision === seen.createRevision) return release(entry);
+  throw new Error('This client has already left, so nothing was released.');
 }

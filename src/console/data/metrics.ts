@@ -1,4 +1,4 @@
-import { UnreachableError } from './api.js';
+import { throwUnreachable } from './api.js';
 import { Live } from './live.js';
 
 /**
@@ -51,9 +51,9 @@ export const liveTraffic = new Live<Traffic>(async (signal, previous) => {
 }, INTERVAL_MS);
 
 async function readMetrics(signal: AbortSignal): Promise<Metrics> {
-  const response = await fetch(new URL('../metrics', import.meta.url), { signal }).catch(() => {
-    throw new UnreachableError();
-  });
+  const response = await fetch(new URL('../metrics', import.meta.url), { signal }).catch(
+    throwUnreachable,
+  );
   if (!response.ok) throw new Error(`/metrics responded with status ${response.status}`);
   return { text: await response.text(), at: Date.now() };
 }

@@ -62,7 +62,8 @@ export function within(scope: Scope, range: Range): Scope {
     .filter(({ from, to }) => from < to);
 }
 
-export function covers(scope: Scope, range: Range): boolean {
+export function covers(scope: Scope, keys: Range | Bytes): boolean {
+  const range = typeof keys === 'string' ? onlyKey(keys) : keys;
   return scope.some(({ from, to }) => from <= range.from && range.to <= to);
 }
 

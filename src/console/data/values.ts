@@ -36,7 +36,8 @@ function editableText(value: Bytes): string | null {
 
 /** Decodes a value as text, or returns null if the value is better shown in hexadecimal. */
 function readableText(value: Bytes): string | null {
-  return value.includes('\0') ? null : decodeText(value);
+  const text = decodeText(value);
+  return text === null || /[^\P{Cc}\t\n\r]/u.test(text) ? null : text;
 }
 
 /**
@@ -53,8 +54,8 @@ export function summarize(value: Bytes): string {
 
 /** Never throws. Anything that the parsers cannot read is treated as text. */
 export function detectFormat(value: Bytes): Format {
-  const text = editableText(value);
-  if (text === null || text.includes('\0')) return 'hex';
+  const text = readableText(value);
+  if (text === null || editableText(value) === null) return 'hex';
   if (text.length > MAX_PARSED) return 'text';
   if (/^\s*[[{]/.test(text) && isJson(text)) return 'JSON';
   return /^(---\s|[\w."'-]+:(\s|$)|- )/m.test(text) && text.includes('\n') && isYaml(text)

@@ -2,6 +2,7 @@ import { isReadOnly } from '../data/api.js';
 import { showName } from '../data/bytes.js';
 import { colorFor, leader, liveCluster, nameOf, titleFor, verdict } from '../data/cluster.js';
 import { drafts } from '../data/drafts.js';
+import { count } from '../data/format.js';
 import { loginReason, logOut, user } from '../data/session.js';
 import { closeDialog, openDialog } from '../parts/dialog.js';
 import { KeyLink } from '../parts/elements.js';
@@ -67,7 +68,7 @@ function UnsavedButton() {
   const open = () => (openDialog.value = { title: 'Unsaved changes', children: <UnsavedList /> });
   return (
     <button class="unsaved" onClick={open}>
-      {unsaved} {unsaved === 1 ? 'draft' : 'drafts'}
+      {count(unsaved, 'draft')}
     </button>
   );
 }

@@ -11,7 +11,7 @@ import {
   rereadLease,
   revokeLease,
 } from '../data/leases.js';
-import { ALL_KEYS, onlyKey } from '../data/ranges.js';
+import { ALL_KEYS } from '../data/ranges.js';
 import { DialogForm, openDialog } from '../parts/dialog.js';
 import { KeyLink, Paged, ScopeNote, SearchField } from '../parts/elements.js';
 import { Loading, StaleNotice } from '../parts/freshness.js';
@@ -43,7 +43,7 @@ function AllLeases() {
   const reading = useRead(readLeaseIds, []);
   const ids = reading.value;
   if (!ids) return <Loading {...reading} />;
-  const exact = ids.filter((id) => hexId(id) === withoutZeros(search));
+  const exact = ids.filter((id) => id === search || hexId(id) === withoutZeros(search));
   if (search !== '' && exact.length === 0) return <ByKeys ids={ids} />;
   return (
     <>
@@ -53,9 +53,9 @@ function AllLeases() {
   );
 }
 
-/** The command line pads IDs with zeros. */
+/** The command line pads IDs with zeros, and people add `0x`. */
 function withoutZeros(id: string): string {
-  return id.toLowerCase().replace(/^0+(?=.)/, '');
+  return id.toLowerCase().replace(/^(0x)?0*(?=.)/, '');
 }
 
 /** Lists the leases of the keys that the user may read, and `ids`, if they match the search. */
@@ -66,16 +66,15 @@ function ByKeys({ ids }: { readonly ids: readonly string[] }) {
     () => groupBy(reading.value ?? [], ({ lease }) => lease),
     [reading.value],
   );
-  if (!reading.value) {
-    if (reading.problem) return <Loading {...reading} />;
-    return <p class="muted">Searching … {number(leasedKeys.value.examined.value)} examined.</p>;
-  }
+  if (!reading.value) return <Loading {...reading} text={leasedKeys.value.progress.value} />;
   const text = parseKey(search);
   const keysOf = (id: string): Bytes[] => byLease.get(id)?.map(({ key }) => key) ?? [];
   const all = [...new Set([...ids, ...byLease.keys()])].sort();
   const found = all.filter(
     (id) =>
-      hexId(id).includes(withoutZeros(search)) || keysOf(id).some((key) => key.includes(text)),
+      id === search ||
+      hexId(id).includes(withoutZeros(search)) ||
+      keysOf(id).some((key) => key.includes(text)),
   );
   return (
     <>
@@ -130,11 +129,19 @@ function LeaseRow({ id, readableKeys }: LeaseRowProps) {
   const lease = reading.value;
   const keys = lease?.keys ?? readableKeys;
   const hasHiddenKeys = lease?.keys === null;
-  const mayRevoke =
-    keys.length > 0 ? keys.every((key) => mayEdit(onlyKey(key))) : mayEdit(ALL_KEYS);
+  const mayRevoke = keys.length > 0 ? keys.every((key) => mayEdit(key)) : mayEdit(ALL_KEYS);
   const first = keyToShow(keys);
   const showKeys = (): void => {
-    const children = hasHiddenKeys ? <ReadableKeys keys={keys} /> : <AllKeys id={id} />;
+    const children = (
+      <div class="action">
+        {hasHiddenKeys && (
+          <p class="notice">
+            The lease also has keys that you may not read, so you cannot revoke it.
+          </p>
+        )}
+        {hasHiddenKeys ? <KeyList keys={keys} /> : <AllKeys id={id} />}
+      </div>
+    );
     openDialog.value = { title: `Keys of lease ${hexId(id)}`, children };
   };
   const askToRevoke = (): void => {
@@ -212,20 +219,7 @@ function Revoke({ id }: { readonly id: string }) {
 
 function AllKeys({ id }: { readonly id: string }) {
   const reading = useReadOnce((signal) => readKeysOf(id, signal), [id]);
-  return (
-    <div class="action">
-      {reading.value ? <KeyList keys={reading.value} /> : <Loading {...reading} />}
-    </div>
-  );
-}
-
-function ReadableKeys({ keys }: { readonly keys: readonly Bytes[] }) {
-  return (
-    <div class="action">
-      <p class="notice">The lease also has keys that you may not read, so you cannot revoke it.</p>
-      <KeyList keys={keys} />
-    </div>
-  );
+  return reading.value ? <KeyList keys={reading.value} /> : <Loading {...reading} />;
 }
 
 function KeyList({ keys }: { readonly keys: readonly Bytes[] }) {

@@ -9,10 +9,9 @@ import {
   readCoordination,
   release,
 } from '../data/locks.js';
-import { onlyKey } from '../data/ranges.js';
 import { summarize } from '../data/values.js';
 import { DialogButton } from '../parts/dialog.js';
-import { KeyLink, Paged, ScopeNote, SearchField } from '../parts/elements.js';
+import { inOrder, KeyLink, Paged, ScopeNote, SearchField } from '../parts/elements.js';
 import { Loading, StaleNotice } from '../parts/freshness.js';
 import { useRead } from '../parts/hooks.js';
 import { LeaseLink } from '../parts/lease-time.js';
@@ -41,10 +40,7 @@ function Everything() {
     async (signal) => readCoordination(await source.read(signal), signal),
     [source],
   );
-  if (!reading.value) {
-    if (reading.problem) return <Loading {...reading} />;
-    return <p class="muted">Searching … {number(source.examined.value)} examined.</p>;
-  }
+  if (!reading.value) return <Loading {...reading} text={source.progress.value} />;
   const text = parseKey(parameter('search'));
   const queues = reading.value.queues.filter(({ name }) => name.includes(text));
   const services = reading.value.services.filter(({ key }) => key.includes(text));
@@ -75,7 +71,7 @@ function QueueCard({ name, kind, participants }: Queue) {
   return (
     <article class="card">
       <header>
-        <h3>{showKeyStart(name)}</h3>
+        <h3>{inOrder(showKeyStart(name))}</h3>
         <span class="tag">{WORDS[kind].tag}</span>
       </header>
       {kind === 'unknown' && (
@@ -120,7 +116,7 @@ function ParticipantRow(participant: Participant) {
           expires <LeaseLink id={entry.lease} /> unless renewed. <Doubt {...participant} />
         </span>
       </span>
-      {isFirst && mayEdit(onlyKey(entry.key)) && <ReleaseButton {...participant} />}
+      {isFirst && mayEdit(entry.key) && <ReleaseButton {...participant} />}
     </li>
   );
 }
@@ -164,9 +160,9 @@ function ReleaseButton(participant: Participant) {
 function Services({ services }: { readonly services: readonly LeasedKey[] }) {
   return (
     <>
-      <h2>Services</h2>
+      <h2>Other keys with a lease</h2>
       <p class="muted">
-        Each of these keys is deleted when its client stops renewing the lease.
+        Each of these keys, such as a registered service, is deleted when its lease ends.
         {services.length === 0 && ' None were found.'}
       </p>
       <Paged items={services} step={SERVICES_PER_STEP}>

@@ -16,7 +16,7 @@ import { within, withPrefix } from '../data/ranges.js';
 import { perSession } from '../data/session.js';
 import { describeRange } from '../data/users.js';
 import { summarize } from '../data/values.js';
-import { KeyLink, ScopeNote } from '../parts/elements.js';
+import { KeyLink, ScopeNote, SearchField } from '../parts/elements.js';
 import { Loading, StaleNotice } from '../parts/freshness.js';
 import { useLive } from '../parts/hooks.js';
 import { parameter, setParameters } from '../router.js';
@@ -56,14 +56,7 @@ export function WatchPage() {
           onInput={(event) => setTyped(event.currentTarget.value)}
           onChange={(event) => setParameters({ prefix: event.currentTarget.value })}
         />
-        <input
-          type="search"
-          aria-label="Show only changes that contain"
-          placeholder="Filter"
-          value={filter}
-          spellcheck={false}
-          onInput={(event) => setParameters({ filter: event.currentTarget.value }, true)}
-        />
+        <SearchField label="Filter" name="filter" />
       </div>
       <ScopeNote />
       {log.scope.length > 0 ? (

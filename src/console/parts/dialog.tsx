@@ -1,6 +1,7 @@
 import { signal } from '@preact/signals';
 import type { ComponentChildren } from 'preact';
 import { useLayoutEffect, useRef } from 'preact/hooks';
+import { inOrder } from './elements.js';
 import { type Fields, Form, type FormProps } from './form.js';
 
 interface DialogContent {
@@ -47,7 +48,7 @@ export function Dialog({ title, children, isSuspended }: DialogProps) {
   return (
     <dialog ref={ref} aria-label={title} onCancel={closeDialog} onClose={onClose}>
       <header>
-        <h2>{title}</h2>
+        <h2>{inOrder(title)}</h2>
         <button class="quiet" aria-label="Close" onClick={closeDialog}>
           ✕
         </button>

@@ -36,27 +36,34 @@ export function Fact({ name, title, children }: FactProps) {
   );
 }
 
+/** Keeps the segments of a name in their order, even if they are written from right to left. */
+export function inOrder(name: string): ComponentChildren {
+  if (!/[^ -~]/.test(name)) return name;
+  return name.split(/(\p{P})/u).map((part, at) => <bdi key={at}>{part}</bdi>);
+}
+
 export function KeyLink({ path }: { readonly path: Bytes }) {
-  return <Link to={linkTo('keys', { key: showKey(path) })}>{showKeyStart(path)}</Link>;
+  return <Link to={linkTo('keys', { key: showKey(path) })}>{inOrder(showKeyStart(path))}</Link>;
 }
 
 interface SearchFieldProps {
   readonly label: string;
+  readonly name?: string;
   readonly onKeyDown?: (event: KeyboardEvent) => void;
 }
 
-/** A search field whose text is the query parameter `search`. */
-export function SearchField({ label, onKeyDown }: SearchFieldProps) {
+/** A search field whose text is a query parameter. */
+export function SearchField({ label, name = 'search', onKeyDown }: SearchFieldProps) {
   return (
     <input
       type="search"
       data-shortcut="/"
-      value={parameter('search')}
+      value={parameter(name)}
       aria-label={label}
       placeholder={`${label} …`}
       spellcheck={false}
       onKeyDown={onKeyDown}
-      onInput={(event) => setParameters({ search: event.currentTarget.value }, true)}
+      onInput={(event) => setParameters({ [name]: event.currentTarget.value }, true)}
     />
   );
 }

@@ -4,10 +4,10 @@ import { duration } from '../data/format.js';
 import type { Reading } from '../data/live.js';
 
 /** Takes the place of content until it has been read. */
-export function Loading({ problem }: Reading<unknown>) {
+export function Loading({ problem, text = 'Loading …' }: Reading<unknown> & { text?: string }) {
   return (
     <p class={`page ${problem ? 'failure' : 'muted'}`}>
-      {problem ? `${problem} Trying again …` : 'Loading …'}
+      {problem ? `${problem} Trying again …` : text}
     </p>
   );
 }

@@ -15,7 +15,7 @@ export function TimeLeft({ value, problem, confirmedAt }: Reading<Lease | null>)
   if (problem) {
     return (
       <span class="muted" title={problem}>
-        stale for <Age since={confirmedAt} />
+        unknown for <Age since={confirmedAt} />
       </span>
     );
   }
@@ -39,12 +39,12 @@ export function LeaseLink({ id }: { readonly id: string }) {
     [id],
   );
   const element = useRef<HTMLSpanElement>(null);
-  const reading = useLive(live, useIsInView(element));
-  const { value, problem } = reading;
+  const { value, problem } = useLive(live, useIsInView(element));
+  const when = value === undefined ? '…' : `in ${duration(value?.remainingSeconds ?? 0)}`;
   return (
     <span ref={element}>
       <Link to={linkTo('leases', { search: hexId(id) })}>
-        {value && !problem ? `in ${duration(value.remainingSeconds)}` : <TimeLeft {...reading} />}
+        {problem ? 'at an unknown time' : when}
       </Link>
     </span>
   );

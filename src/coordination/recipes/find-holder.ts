@@ -1,10 +1,11 @@
+import { ITEM_KEYS, RUN_KEYS } from '../../lib/recipe-keys.js';
 import type { Operation } from '../context.js';
 import type { Holder } from '../types.js';
 import { readIfPermitted, toHolder } from './holder.js';
 import { readOwner } from './lock.js';
 import { anyLockKeys, mayShare, ownersAmong } from './lock-kinds.js';
 import { claimHolder } from './once.js';
-import { ITEM_KEYS, readOldest, RUN_KEYS, scanOldest } from './own-keys.js';
+import { readOldest, scanOldest } from './own-keys.js';
 
 /** Finds the holder of `name`, whichever recipe uses that name. */
 export async function findHolder(operation: Operation, name: string): Promise<Holder | undefined> {

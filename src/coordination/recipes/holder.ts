@@ -3,6 +3,7 @@ import { opPut } from '../../client/messages.js';
 import type { KeyValue } from '../../client/types.js';
 import { RaftkvError } from '../../lib/errors.js';
 import { formatPaddedId } from '../../lib/ids.js';
+import { parseLabel } from '../../lib/recipe-keys.js';
 import { toDate } from '../../lib/this-process.js';
 import { type Context, type Operation, run, type Task } from '../context.js';
 import { CoordinationError, hasWaitedTooLong } from '../errors.js';
@@ -76,22 +77,7 @@ export function toHolder({ createRevision, lease }: KeyValue, label?: KeyValue):
 }
 
 export function isLabel(value: string): boolean {
-  return parseLabel(value).pid !== undefined;
-}
-
-/**
- * Parses a label. Returns an empty object if the value is not a valid label, for example because
- * another program wrote it.
- */
-function parseLabel(value: string): Pick<Holder, 'host' | 'pid' | 'since'> {
-  try {
-    const { host, pid, since } = JSON.parse(value) as Record<string, unknown>;
-    const date = toDate(String(since));
-    const isValid = typeof host === 'string' && typeof pid === 'number' && !isNaN(date.getTime());
-    return isValid ? { host, pid, since: date } : {};
-  } catch {
-    return {};
-  }
+  return parseLabel(value) !== null;
 }
 
 /**

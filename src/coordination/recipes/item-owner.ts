@@ -1,6 +1,7 @@
 import { compare, opDelete, opPut, opTxn } from '../../client/messages.js';
 import { Condition } from '../../lib/condition.js';
 import { onAbort, onAnyAbort } from '../../lib/on-abort.js';
+import { ITEM_KEYS, RESERVED } from '../../lib/recipe-keys.js';
 import { text } from '../codecs.js';
 import { Operation, runUntil } from '../context.js';
 import { CoordinationError, keyLost } from '../errors.js';
@@ -9,7 +10,6 @@ import type { Entry } from '../types.js';
 import { ifCreatedAt, type Operations } from '../values.js';
 import { createLabel, isLabel } from './holder.js';
 import { LiveMap } from './mirror.js';
-import { ITEM_KEYS, RESERVED } from './own-keys.js';
 import { computeShare, decodeList, encodeList, type Item, type ItemList } from './shares.js';
 import { type Claim, createClaim, type Participant, supervise, WorkControl } from './work.js';
 

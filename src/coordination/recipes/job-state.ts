@@ -4,12 +4,12 @@ import { prefixEnd } from '../../client/ranges.js';
 import type { CallOptions, KeyValue } from '../../client/types.js';
 import { formatPaddedId } from '../../lib/ids.js';
 import { is, type Rule } from '../../lib/options.js';
+import { RESERVED, RUN_KEYS } from '../../lib/recipe-keys.js';
 import { toDate } from '../../lib/this-process.js';
 import { CoordinationError } from '../errors.js';
 import { parseJson } from '../exact-json.js';
 import { ValueProblem } from '../value-problem.js';
 import { decodeValue, isCreatedAt } from '../values.js';
-import { RESERVED, RUN_KEYS } from './own-keys.js';
 
 /*
  * The keys of a job, below `<name>/@raftkv/job/`:

@@ -1,14 +1,14 @@
 import type { Bytes, KeyValue } from '../../client/types.js';
 import { namesLease } from '../../lib/lease-names.js';
 import { type LockMode as Mode, lockOwners } from '../../lib/lock-owners.js';
-import type { QueueRules } from './lock-queue.js';
 import {
-  candidateKeys,
-  endsLikeMode,
-  type OwnKeys,
+  PERMITS_VALUE,
+  permitsIn,
   PLAIN_LOCK_VALUE,
   READ_WRITE_LOCK_VALUE,
-} from './own-keys.js';
+} from '../../lib/recipe-keys.js';
+import type { QueueRules } from './lock-queue.js';
+import { candidateKeys, endsLikeMode, type OwnKeys } from './own-keys.js';
 
 /*
  * Which key each kind of lock creates, and which older keys it waits for. All locks and elections
@@ -28,9 +28,6 @@ import {
 const GO_TIME = /^\d{19}$/;
 
 const MODES: readonly Mode[] = ['read', 'write'];
-
-/** The key of a permit has this value, followed by the number of permits. */
-const PERMITS_VALUE = '@raftkv/permits/';
 
 /** Describes the lock that a client wants to acquire. */
 export interface Wanted {
@@ -104,8 +101,7 @@ export function ownersAmong(name: string, queue: readonly KeyValue[]): KeyValue[
 }
 
 function permitsOf({ value }: KeyValue): number | undefined {
-  const text = value.toString();
-  return text.startsWith(PERMITS_VALUE) ? Number(text.slice(PERMITS_VALUE.length)) : undefined;
+  return permitsIn(value.toString());
 }
 
 export function queueRules({ name, queue, permits, isShared }: Wanted): QueueRules {

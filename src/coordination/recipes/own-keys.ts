@@ -3,6 +3,7 @@ import { ignoreReason } from '../../client/errors.js';
 import { pagesOf, prefixRange, toBuffer } from '../../client/ranges.js';
 import type { Bytes, CallOptions, GetResponse, KeyValue } from '../../client/types.js';
 import { HEX_LEASE_ID, namesLease } from '../../lib/lease-names.js';
+import { READ_WRITE_LOCK_VALUE } from '../../lib/recipe-keys.js';
 
 /*
  * Locks and elections keep their keys below `<name>/`, as etcd's recipes do. The same
@@ -12,27 +13,11 @@ import { HEX_LEASE_ID, namesLease } from '../../lib/lease-names.js';
  * reserved prefix.
  */
 
-export const RESERVED = '/@raftkv/';
-/**
- * The keys below `<name><ITEM_KEYS>` show which replica owns each item of `assign`. The keys below
- * `<name><RUN_KEYS>` show which replica is running each tick of a job.
- */
-export const ITEM_KEYS = `${RESERVED}assign/items/`;
-export const RUN_KEYS = `${RESERVED}job/active/runs/`;
-
 /** The value that `once` writes to its key when the work is done. */
 export const DONE = 'done';
 /** Matches every lease ID that raftkv generates, and almost every one that etcd generates. */
 const CHOSEN_LEASE_ID = /^[1-9a-f][0-9a-f]{13,15}$/;
 const CONCURRENT_READS = 32;
-
-/**
- * The keys of a read-write lock named `x` have the same form as the keys of plain locks named
- * `x/read` and `x/write`. To tell them apart, each kind of lock stores one of these two values in
- * its keys. A key with neither value, such as one from etcd's Go client, belongs to both kinds.
- */
-export const READ_WRITE_LOCK_VALUE = '@raftkv/read-write-lock';
-export const PLAIN_LOCK_VALUE = '@raftkv/lock';
 
 /**
  * Whether the last segment of the name is `read` or `write`. The bare names `read` and `write`

@@ -1,13 +1,13 @@
 import { workChannel, type WorkMessage } from '../../lib/diagnostics.js';
 import { asError, fieldOf } from '../../lib/errors.js';
 import { onAbort } from '../../lib/on-abort.js';
+import { RESERVED } from '../../lib/recipe-keys.js';
 import type { CloseOptions } from '../closing.js';
 import { type Context, runUntil, setTimer, type Task, untilClosed } from '../context.js';
 import { badArgument, CoordinationError, isUnrecoverable } from '../errors.js';
 import type { Lease } from '../lease.js';
 import { retry } from '../retry.js';
 import { closeFromApplication, trackWork } from '../self-waits.js';
-import { RESERVED } from './own-keys.js';
 
 /* Code shared by the recipes that call the application's functions. */
 

@@ -4,13 +4,15 @@ import { createRequire } from 'node:module';
 import { delimiter, join } from 'node:path';
 import { type Browser, chromium, type Page } from 'playwright-core';
 
-const NAMES = ['chromium', 'chromium-browser', 'google-chrome'];
+/** Returns the path of the first of these programs in the PATH. */
+export function findProgram(...names: readonly string[]): string | undefined {
+  return (process.env['PATH'] ?? '')
+    .split(delimiter)
+    .flatMap((folder) => names.map((name) => join(folder, name)))
+    .find((path) => existsSync(path));
+}
 
-/** The path of Chromium on this machine, or undefined if there is none. */
-const executablePath = (process.env['PATH'] ?? '')
-  .split(delimiter)
-  .flatMap((folder) => NAMES.map((name) => join(folder, name)))
-  .find((path) => existsSync(path));
+const executablePath = findProgram('chromium', 'chromium-browser', 'google-chrome');
 
 /** For the option `skip` of tests that need a browser. */
 export const skip = executablePath === undefined && 'Chromium is not installed';

@@ -3,3 +3,4 @@ import './cases/keys.js';
 import './cases/keyboard.js';
 import './cases/bytes.js';
 import './cases/history.js';
+import './cases/stored-and-shown.js';

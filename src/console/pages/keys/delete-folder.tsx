@@ -5,6 +5,7 @@ import { count } from '../../data/format.js';
 import { deleteRange, readRange } from '../../data/keys.js';
 import { withPrefix } from '../../data/ranges.js';
 import { DialogForm, openDialog } from '../../parts/dialog.js';
+import { inOrder } from '../../parts/elements.js';
 import { useReadOnce } from '../../parts/hooks.js';
 
 /** @param prefix ends with the separator. Null if no folder is selected */
@@ -50,7 +51,7 @@ function DeleteFolder({ prefix }: { readonly prefix: Bytes }) {
       {counted ? (
         <p>
           Delete <strong>{count(counted.count, 'key')}</strong> with the prefix{' '}
-          <code>{showKey(prefix)}</code>? Their history remains until the next compaction.
+          <code>{inOrder(showKey(prefix))}</code>? Their history remains until the next compaction.
         </p>
       ) : (
         <p class="muted">{problem ?? 'Counting the keys …'}</p>

@@ -1,9 +1,8 @@
-import { useEffect, useMemo, useState } from 'preact/hooks';
+import { useEffect, useMemo, useRef, useState } from 'preact/hooks';
 import { mayEdit } from '../../data/access.js';
-import type { Bytes } from '../../data/bytes.js';
+import { type Bytes, listInvisible } from '../../data/bytes.js';
 import { drafts } from '../../data/drafts.js';
 import { isSameVersion, type KeyEntry, NO_LEASE, saveKey } from '../../data/keys.js';
-import { onlyKey } from '../../data/ranges.js';
 import {
   findSyntaxError,
   type Format,
@@ -34,7 +33,7 @@ interface EditorProps {
 export function Editor({ path, current, onWritten }: EditorProps) {
   const own = drafts.value;
   const draft = own.edits.get(path);
-  const isEditable = mayEdit(onlyKey(path));
+  const isEditable = mayEdit(path);
   const saving = useAction();
   /** The format that the user has chosen, if any. A draft has its own. */
   const [chosen, setChosen] = useState<Format | undefined>(draft?.view.format);
@@ -52,12 +51,18 @@ export function Editor({ path, current, onWritten }: EditorProps) {
   const change = ({ view, text }: Presentation): void => {
     const base = draft ? draft.base : current;
     const isStored = text === stored.text && toBytes({ view, text }) === current?.value;
-    const isUndone = isStored && !hasConflict;
+    const isUndone = isStored && !hasConflict && !saving.isBusy;
     own.setEdit(path, isUndone ? null : { view, text, base });
   };
+  /** The draft as it was typed, which the bytes alone would not bring back. */
+  const typed = useRef<Presentation | null>(null);
   const changeFormat = (format: Format): void => {
     setChosen(format);
-    if (draft && bytes !== null) own.setEdit(path, { ...present(bytes, format), base: draft.base });
+    if (!draft || bytes === null) return;
+    if (draft.view.format !== 'hex') typed.current = draft;
+    const isKept = format !== 'hex' && typed.current && toBytes(typed.current) === bytes;
+    const { view, text } = isKept ? typed.current! : present(bytes, format);
+    own.setEdit(path, { view: { ...view, format }, text, base: draft.base });
   };
   const discard = (): void => {
     own.setEdit(path, null);
@@ -95,11 +100,11 @@ export function Editor({ path, current, onWritten }: EditorProps) {
       <textarea
         aria-label="Value"
         value={shown.text}
-        readOnly={!isEditable || saving.isBusy}
+        readOnly={!isEditable}
         spellcheck={false}
         onInput={(event) => change({ view: shown.view, text: event.currentTarget.value })}
       />
-      <ViewNotes shown={shown} isDraft={draft !== undefined} onChange={change} />
+      <ViewNotes shown={shown} onChange={draft && change} />
       <Failure failure={saving.failure} />
       {!isEditable && (
         <p class="muted">
@@ -109,7 +114,9 @@ export function Editor({ path, current, onWritten }: EditorProps) {
       <div class="toolbar">
         <FormatSelect format={shown.view.format} bytes={bytes} onChange={changeFormat} />
         <CopyButton shown={shown} />
-        <span class="space" />
+        <span class="space" role="status">
+          {saving.isBusy && 'Saving …'}
+        </span>
         {draft && <button onClick={discard}>Discard</button>}
         {draft && isEditable && (
           <button
@@ -155,31 +162,38 @@ function FormatSelect({ format, bytes, onChange }: FormatSelectProps) {
 
 interface ViewNotesProps {
   readonly shown: Presentation;
-  readonly isDraft: boolean;
-  readonly onChange: (changed: Presentation) => void;
+  /** Only a draft has it. */
+  readonly onChange?: ((changed: Presentation) => void) | undefined;
 }
 
 /** Says how the stored bytes differ from the text, and warns if a draft breaks its format. */
-function ViewNotes({ shown, isDraft, onChange }: ViewNotesProps) {
+export function ViewNotes({ shown, onChange }: ViewNotesProps) {
   const { view, text } = shown;
-  const syntaxError = useMemo(() => (isDraft ? findSyntaxError(shown) : null), [shown]);
-  if (syntaxError !== null) {
-    return (
-      <p class="notice" aria-live="polite">
-        This is not valid {view.format}: {syntaxError}. You can still save it as it is typed.
-      </p>
-    );
-  }
-  if (view.hasCrLf) return <p class="muted">The lines of this value end with CR LF.</p>;
-  if (!view.isCompact) return null;
-  if (!isDraft) return <p class="muted">Indented for reading. It is stored on one line.</p>;
+  const syntaxError = useMemo(() => onChange && findSyntaxError(shown), [shown]);
+  const invisible = useMemo(() => listInvisible(text), [text]);
   return (
-    <p class="notice toolbar">
-      Save stores this JSON on one line, without white space, as it was stored before.
-      <button onClick={() => onChange({ view: { ...view, isCompact: false }, text })}>
-        Keep my layout
-      </button>
-    </p>
+    <>
+      {invisible && (
+        <p class="notice">This value has characters that cannot be seen: {invisible}</p>
+      )}
+      {view.hasCrLf && <p class="muted">The lines of this value end with CR LF.</p>}
+      {view.isCompact && !onChange && (
+        <p class="muted">Indented for reading. It is stored on one line.</p>
+      )}
+      {syntaxError && (
+        <p class="notice" aria-live="polite">
+          This is not valid {view.format}: {syntaxError}. You can still save it as it is typed.
+        </p>
+      )}
+      {view.isCompact && onChange && !syntaxError && (
+        <p class="notice toolbar">
+          Save stores this JSON on one line, without white space, as it was stored before.
+          <button onClick={() => onChange({ view: { ...view, isCompact: false }, text })}>
+            Keep my layout
+          </button>
+        </p>
+      )}
+    </>
   );
 }
 

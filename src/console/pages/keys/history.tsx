@@ -4,9 +4,8 @@ import type { Bytes } from '../../data/bytes.js';
 import { serving } from '../../data/cluster.js';
 import { drafts } from '../../data/drafts.js';
 import { number, size } from '../../data/format.js';
-import { type KeyHistory, readHistory, readVersion, type Version } from '../../data/history.js';
-import { type KeyEntry, NO_LEASE, saveKey } from '../../data/keys.js';
-import { onlyKey } from '../../data/ranges.js';
+import { type KeyHistory, readHistory, type Version } from '../../data/history.js';
+import { isSameVersion, type KeyEntry, NO_LEASE, readKey, saveKey } from '../../data/keys.js';
 import { present } from '../../data/values.js';
 import { Paged } from '../../parts/elements.js';
 import { Form } from '../../parts/form.js';
@@ -14,6 +13,7 @@ import { Loading } from '../../parts/freshness.js';
 import { useRead, useReadOnce } from '../../parts/hooks.js';
 import { CopyButton } from './copy.js';
 import { Differences } from './differences.js';
+import { ViewNotes } from './editor.js';
 
 const VERSIONS_PER_STEP = 500;
 
@@ -86,13 +86,17 @@ interface VersionViewProps extends HistoryProps {
 
 function VersionView({ path, current, onRestored, history, version, before }: VersionViewProps) {
   const hasPredecessor = before !== undefined && version.kind !== 'created';
+  const read = ({ revision }: Version, signal: AbortSignal) =>
+    readKey(path, signal, Math.max(revision, history.compactedAt));
   const reading = useReadOnce(
     async (signal) => ({
-      entry: await readVersion(path, version, history, signal),
-      old: hasPredecessor ? await readVersion(path, before, history, signal) : null,
+      entry: await read(version, signal),
+      old: hasPredecessor ? await read(before, signal) : null,
     }),
     [history.compactedAt],
   );
+  /** What the key held when the user selected this version. */
+  const [seen, setSeen] = useState(current);
   if (!reading.value) return <Loading {...reading} />;
   const { entry, old } = reading.value;
   // A deletion has no value, so it shows and restores the value that it deleted.
@@ -100,12 +104,13 @@ function VersionView({ path, current, onRestored, history, version, before }: Ve
   return (
     <section>
       <h2>{titleFor(version, before !== undefined)}</h2>
-      {restorable && restorable.modRevision !== current?.modRevision && mayEdit(onlyKey(path)) && (
+      {restorable && restorable.modRevision !== current?.modRevision && mayEdit(path) && (
         <Restore
           action={entry ? 'Restore this version' : 'Restore the deleted value'}
           entry={restorable}
           current={current}
           onRestored={onRestored}
+          onAccept={isSameVersion(seen, current) ? undefined : () => setSeen(current)}
         />
       )}
       {entry && old && <Differences before={old.value} after={entry.value} />}
@@ -131,6 +136,7 @@ function WholeValue({ entry }: { readonly entry: KeyEntry }) {
         <CopyButton shown={shown} />
       </div>
       <textarea aria-label={title} rows={10} readOnly value={shown.text} />
+      <ViewNotes shown={shown} />
     </>
   );
 }
@@ -138,9 +144,19 @@ function WholeValue({ entry }: { readonly entry: KeyEntry }) {
 interface RestoreProps extends Omit<HistoryProps, 'path'> {
   readonly action: string;
   readonly entry: KeyEntry;
+  /** Present if the user must first accept that the restore replaces a newer write. */
+  readonly onAccept: (() => void) | undefined;
 }
 
-function Restore({ action, entry, current, onRestored }: RestoreProps) {
+function Restore({ action, entry, current, onRestored, onAccept }: RestoreProps) {
+  if (onAccept) {
+    return (
+      <p class="notice toolbar" role="alert">
+        Another client changed this key after you selected this version.
+        <button onClick={onAccept}>Continue anyway</button>
+      </p>
+    );
+  }
   if (drafts.value.edits.has(entry.key)) {
     return <p class="notice">To restore this version, first save or discard your draft.</p>;
   }

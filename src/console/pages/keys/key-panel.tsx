@@ -14,14 +14,13 @@ import {
   rereadKey,
 } from '../../data/keys.js';
 import { Live } from '../../data/live.js';
-import { onlyKey } from '../../data/ranges.js';
 import { DialogButton } from '../../parts/dialog.js';
-import { Fact } from '../../parts/elements.js';
+import { Fact, inOrder } from '../../parts/elements.js';
 import { Field, type Fields } from '../../parts/form.js';
 import { Loading, StaleNotice } from '../../parts/freshness.js';
 import { useLive } from '../../parts/hooks.js';
 import { LeaseLink } from '../../parts/lease-time.js';
-import { parameter, setParameters } from '../../router.js';
+import { parameter, selectKey, setParameters } from '../../router.js';
 import { Editor } from './editor.js';
 import { History } from './history.js';
 
@@ -30,7 +29,7 @@ export function KeyPanel({ path }: { readonly path: Bytes }) {
   return (
     <article class="key-panel">
       <header>
-        <h1>{showKey(path)}</h1>
+        <h1>{inOrder(showKey(path))}</h1>
         <button
           class="quiet"
           aria-label="Close"
@@ -41,7 +40,7 @@ export function KeyPanel({ path }: { readonly path: Bytes }) {
           ✕
         </button>
       </header>
-      {mayRead(onlyKey(path)) ? (
+      {mayRead(path) ? (
         <ReadableKey path={path} />
       ) : (
         <>
@@ -102,7 +101,7 @@ function ReadableKey({ path }: { readonly path: Bytes }) {
           ))}
         </div>
         <span class="space" />
-        {entry && mayEdit(onlyKey(path)) && (
+        {entry && mayEdit(path) && (
           <>
             <RenameButton entry={entry} />
             <DeleteButton entry={entry} onDeleted={() => live.set(null)} />
@@ -139,6 +138,7 @@ function Facts({ value, version, modRevision, lease }: Omit<KeyEntry, 'key'>) {
 
 function RenameButton({ entry }: { readonly entry: KeyEntry }) {
   const own = drafts.value;
+  let latest = entry;
   const rename = async ({ key: name = '' }: Fields): Promise<void> => {
     const target = parseKey(name);
     requireEditable(target);
@@ -146,13 +146,17 @@ function RenameButton({ entry }: { readonly entry: KeyEntry }) {
     if (own.edits.has(entry.key) && own.edits.has(target)) {
       throw new Error('You have a draft with the new name too. Save or discard one of them first.');
     }
-    const renamed = await renameKey(entry, target).catch((error: unknown) => {
+    const stored = await readKey(entry.key);
+    latest = stored ?? latest;
+    const renamed = await renameKey(latest, target).catch((error: unknown) => {
       if (entry.lease === NO_LEASE || !hasCode(error, Code.PERMISSION_DENIED)) throw error;
       throw new Error('To rename this key, you need write permission for all keys of its lease.', {
         cause: error,
       });
     });
-    if (!renamed.isSaved) {
+    // The reply to an earlier try may have been lost.
+    const wasRenamed = stored === null && renamed.entry?.value === latest.value;
+    if (!renamed.isSaved && !wasRenamed) {
       throw new Error(
         renamed.entry
           ? 'A key with the new name already exists.'
@@ -163,12 +167,12 @@ function RenameButton({ entry }: { readonly entry: KeyEntry }) {
     const draft = own.edits.get(entry.key);
     if (draft && !own.edits.has(target)) {
       // A draft of an older version keeps its base, so that its conflict stays visible.
-      const base = isSameVersion(draft.base, entry) ? renamed.entry : draft.base;
+      const base = isSameVersion(draft.base, latest) ? renamed.entry : draft.base;
       own.setEdit(target, { ...draft, base });
       own.setEdit(entry.key, null);
     }
     const isStillShown = drafts.value === own && parseKey(parameter('key')) === entry.key;
-    if (isStillShown) setParameters({ key: showKey(target) });
+    if (isStillShown) selectKey(target);
   };
   return (
     <DialogButton label="Rename" title={`Rename ${showKeyStart(entry.key)}`} onSubmit={rename}>
@@ -190,8 +194,8 @@ function DeleteButton({ entry, onDeleted }: DeleteButtonProps) {
   const own = drafts.value;
   const remove = async (): Promise<void> => {
     const draft = own.edits.get(entry.key);
-    const { isSaved } = await deleteKey(entry);
-    if (!isSaved) throw new Error('The key has changed in the meantime, so it was not deleted.');
+    const { entry: left } = await deleteKey(entry);
+    if (left) throw new Error('The key has changed in the meantime, so it was not deleted.');
     own.endEdit(entry.key, draft, null);
     onDeleted();
   };

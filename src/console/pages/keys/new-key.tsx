@@ -5,7 +5,7 @@ import { saveKey } from '../../data/keys.js';
 import { createExpiringKey } from '../../data/leases.js';
 import { DialogButton } from '../../parts/dialog.js';
 import { Field, type Fields } from '../../parts/form.js';
-import { page, setParameters } from '../../router.js';
+import { page, selectKey } from '../../router.js';
 
 /** Only Cancel discards what was typed. After Escape or Back, the dialog opens with it again. */
 export function NewKeyButton({ prefix }: { readonly prefix: Bytes }) {
@@ -72,5 +72,5 @@ async function create({ key: name = '', value: text = '', ttl, lease }: Fields):
     : await saveKey(key, value, null, leaseId);
   if (!isSaved) throw new Error('This key already exists. Select it to change its value.');
   if (own.newKey === submitted) own.setNewKey(null);
-  if (drafts.value === own && page.value === 'keys') setParameters({ key: showKey(key) });
+  if (drafts.value === own && page.value === 'keys') selectKey(key);
 }

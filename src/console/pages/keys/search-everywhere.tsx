@@ -1,14 +1,14 @@
 import { useMemo, useState } from 'preact/hooks';
 import { access } from '../../data/access.js';
-import { type Bytes, showKey, showKeyStart } from '../../data/bytes.js';
+import { type Bytes, showKeyStart } from '../../data/bytes.js';
 import { type Position, synchronize } from '../../data/changes.js';
 import { serving } from '../../data/cluster.js';
 import { count, number } from '../../data/format.js';
 import { Search } from '../../data/search.js';
-import { Failure } from '../../parts/elements.js';
+import { Failure, inOrder } from '../../parts/elements.js';
 import { StaleNotice } from '../../parts/freshness.js';
 import { useRead } from '../../parts/hooks.js';
-import { setParameters } from '../../router.js';
+import { selectKey } from '../../router.js';
 
 /**
  * If the cluster has more keys than this, a search is so expensive for the member that the user
@@ -78,8 +78,8 @@ function Results({ text, withValues, onCancel }: ResultsProps) {
       <ul class="results">
         {keys.map((key) => (
           <li key={key}>
-            <button class="quiet name" onClick={() => setParameters({ key: showKey(key) })}>
-              {showKeyStart(key)}
+            <button class="quiet name" onClick={() => selectKey(key)}>
+              {inOrder(showKeyStart(key))}
             </button>
           </li>
         ))}

@@ -1,9 +1,8 @@
 /* The focus, the scroll position and the keyboard in the tree of keys. */
 import { useSignal } from '@preact/signals';
 import { useLayoutEffect, useRef } from 'preact/hooks';
-import { showKey } from '../../data/bytes.js';
 import type { KeyTree, Row } from '../../data/tree.js';
-import { setParameters } from '../../router.js';
+import { selectKey } from '../../router.js';
 
 export const ROW_HEIGHT = 28;
 
@@ -113,5 +112,5 @@ export function handleKey(tree: KeyTree, at: number, pressed: string): number | 
 
 export function activate(tree: KeyTree, { path, folder }: Row): void {
   if (folder) tree.toggle(folder);
-  else setParameters({ key: showKey(path) });
+  else selectKey(path);
 }

@@ -1,15 +1,16 @@
 import { useEffect, useLayoutEffect, useMemo } from 'preact/hooks';
 import { access } from '../../data/access.js';
-import { type Bytes, parseKey, showKey, showKeyStart } from '../../data/bytes.js';
+import { type Bytes, parseKey, showKeyStart } from '../../data/bytes.js';
 import { type Position, synchronize } from '../../data/changes.js';
 import { drafts } from '../../data/drafts.js';
-import { covers, onlyKey, within, withPrefix } from '../../data/ranges.js';
+import { covers, within, withPrefix } from '../../data/ranges.js';
 import { loginReason } from '../../data/session.js';
 import { KeyTree, type Row } from '../../data/tree.js';
+import { inOrder } from '../../parts/elements.js';
 import { Loading, StaleNotice } from '../../parts/freshness.js';
 import { useRead } from '../../parts/hooks.js';
 import { VirtualList } from '../../parts/virtual-list.js';
-import { parameter, setParameters } from '../../router.js';
+import { parameter, selectKey } from '../../router.js';
 import { SearchEverywhere } from './search-everywhere.js';
 import { activate, handleKey, ROW_HEIGHT, scrollTo, usePosition } from './tree-navigation.js';
 
@@ -67,13 +68,11 @@ function NoKeys({ tree: { root, scope } }: { readonly tree: KeyTree }) {
 
 /** Whether the search text is the name of a key that the user may read, and that does not exist. */
 function mayBeDeletedKey({ root: { prefix }, scope, rows }: KeyTree): boolean {
-  return prefix !== '' && covers(scope, onlyKey(prefix)) && rows.value[0]?.path !== prefix;
+  return prefix !== '' && covers(scope, prefix) && rows.value[0]?.path !== prefix;
 }
 
 function DeletedKeyButton({ path }: { readonly path: Bytes }) {
-  return (
-    <button onClick={() => setParameters({ key: showKey(path) })}>Look for a deleted key</button>
-  );
+  return <button onClick={() => selectKey(path)}>Look for a deleted key</button>;
 }
 
 interface RowsProps extends Pick<TreeProps, 'onFolderFocused'> {
@@ -86,7 +85,7 @@ function Rows({ tree, onFolderFocused }: RowsProps) {
   const selected = parseKey(parameter('key'));
   const { list, focused, focusedFolder, setFocus, show, onScroll } = usePosition(tree);
   useLayoutEffect(() => {
-    if (selected !== '' && covers(tree.scope, onlyKey(selected))) show(tree.reveal(selected));
+    if (selected !== '' && covers(tree.scope, selected)) show(tree.reveal(selected));
   }, [selected]);
   useLayoutEffect(() => {
     onFolderFocused(focusedFolder);
@@ -127,7 +126,7 @@ function Rows({ tree, onFolderFocused }: RowsProps) {
           activate(tree, row);
         }}
       >
-        {name || '(the folder itself is a key)'}
+        {inOrder(name) || '(the folder itself is a key)'}
         {isDraft && <span class="tag warning">draft</span>}
       </div>
     );

@@ -1,5 +1,5 @@
 import { signal } from '@preact/signals';
-import { stream } from '../../data/api.js';
+import { formatError, stream } from '../../data/api.js';
 import { toUint8Array } from '../../data/bytes.js';
 import { size } from '../../data/format.js';
 import { DialogButton, openDialog } from '../../parts/dialog.js';
@@ -39,6 +39,8 @@ async function downloadBackup(): Promise<void> {
       bytes += part.size;
       backupProgress.value = `${size(bytes)} received …`;
     }
+  } catch (cause) {
+    throw new Error(`${formatError(cause)} No file was saved.`, { cause });
   } finally {
     unsubscribe();
     backupProgress.value = '';

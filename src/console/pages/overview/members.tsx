@@ -143,8 +143,8 @@ function MemberFacts({ zone, ...status }: Status & { readonly zone: string | und
   return (
     <dl class="facts">
       <Fact name="Data" title="Size of the keys and their history, compared with the quota">
-        {size(Number(status.db_size_in_use_bytes ?? 0))}
-        {status.quota_bytes && <span class="muted"> of {size(Number(status.quota_bytes))}</span>}
+        {size(status.db_size_in_use_bytes)}
+        {status.quota_bytes && <span class="muted"> of {size(status.quota_bytes)}</span>}
       </Fact>
       <Fact name="Behind" title="Log entries that this member has not applied yet">
         {describeLag(status)}

@@ -1,7 +1,7 @@
 import { useState } from 'preact/hooks';
 import { access, liveAccess, mayAdminister } from '../../data/access.js';
 import { parseKey, showName } from '../../data/bytes.js';
-import { covers, onlyKey } from '../../data/ranges.js';
+import { covers } from '../../data/ranges.js';
 import { user as currentUser } from '../../data/session.js';
 import { type Accounts, readAccounts, scopeOf } from '../../data/users.js';
 import { Loading, StaleNotice } from '../../parts/freshness.js';
@@ -76,7 +76,7 @@ function PermissionCheck({ users, roles, isEnabled }: Accounts) {
   const user = users.find((candidate) => candidate.name === name) ?? users[0];
   if (!user) return null;
   const answer = (kind: 'READ' | 'WRITE') => {
-    const isPermitted = covers(scopeOf(user, roles, kind), onlyKey(parseKey(key)));
+    const isPermitted = covers(scopeOf(user, roles, kind), parseKey(key));
     return <span class={`tag ${isPermitted ? 'good' : 'bad'}`}>{isPermitted ? 'yes' : 'no'}</span>;
   };
   return (

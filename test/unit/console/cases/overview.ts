@@ -171,7 +171,7 @@ test('without a majority, leases are stale, and a login says why it fails', opti
   await row.getByText('of 10 min').waitFor();
   for (const other of others) await other.kill();
   await page.getByText(/Stale.*no leader.*Last updated \d+ (s|min) ago/).waitFor();
-  await row.getByText(/stale for \d+/).waitFor();
+  await row.getByText(/unknown for \d+/).waitFor();
   await page.goto(urlOf(serving, ''));
   await logIn('root');
   await page.getByText('The login failed because this member has no leader').waitFor();

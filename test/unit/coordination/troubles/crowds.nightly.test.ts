@@ -20,6 +20,9 @@ async function measure(name: string, row: Row, count: number) {
     await all.at(-1)!.verify();
   } else {
     const send = await row.prepare(stage);
+    // Otherwise the small crowd would be over before the client has begun to send batches.
+    await Promise.all([1, 2].map(() => stage.client.put('probe', '')));
+    await stage.pass(0);
     const results = await stage.run(Promise.allSettled(times(count, () => send({}))));
     const failures = results.filter((result) => result.status === 'rejected');
     assert.equal(failures.length, ONLY_ONE.test(name) ? count - 1 : 0, String(failures[0]?.reason));

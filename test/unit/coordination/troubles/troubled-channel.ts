@@ -36,6 +36,7 @@ export class TroubledChannel implements Channel {
   readonly #timeouts: Deadlines;
   /** Among the calls up to this number, the watches receive nothing any more. */
   #silentCalls = 0;
+  #isClosed = false;
 
   constructor(
     private readonly inner: Channel,
@@ -83,6 +84,7 @@ export class TroubledChannel implements Channel {
   }
 
   close(): void {
+    this.#isClosed = true;
     this.endCalls(CANCELLED);
     this.inner.close();
   }
@@ -98,7 +100,8 @@ export class TroubledChannel implements Channel {
     listener: ChannelStreamListener,
     forward: (listener: ChannelStreamListener) => ChannelStream | undefined,
   ): ChannelStream {
-    if (call.signal?.aborted) throw CANCELLED;
+    if (this.#isClosed) throw aborted(this.endpoint);
+    if (call.signal?.aborted) throw aborted(this.endpoint, call.signal);
     const method = call.path.split('/').at(-1) ?? '';
     let stream: ChannelStream | undefined;
     const number = this.methods.push(method);
