@@ -11,17 +11,21 @@ const root = fileURLToPath(new URL('..', import.meta.url));
 // Compile into node_modules, so that the compiled file finds the packages that it imports.
 const folder = mkdtempSync(join(root, 'node_modules', '.generator-'));
 try {
-  const outfile = join(folder, 'main.mjs');
-  await build({
-    entryPoints: [join(root, 'proto/generator/main.ts')],
-    outfile,
-    bundle: true,
-    packages: 'external',
-    format: 'esm',
-    platform: 'node',
-  });
-  const { generate } = await import(pathToFileURL(outfile).href);
-  generate(root, commitOf(root));
+  const commit = commitOf(root);
+  // The second generator imports code that the first one writes.
+  for (const name of ['main', 'server-options']) {
+    const outfile = join(folder, `${name}.mjs`);
+    await build({
+      entryPoints: [join(root, `proto/generator/${name}.ts`)],
+      outfile,
+      bundle: true,
+      packages: 'external',
+      format: 'esm',
+      platform: 'node',
+    });
+    const { generate } = await import(pathToFileURL(outfile).href);
+    generate(root, commit);
+  }
 } finally {
   rmSync(folder, { recursive: true });
 }

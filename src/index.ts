@@ -8,7 +8,7 @@
 export { startNode } from './embed/embedded-node.js';
 export type { ClusterOptions, NodeOptions } from './embed/node-options.js';
 export type { AsUser, EmbeddedNode, NodeEvents } from './embed/embedded-node.js';
-export type { ServerOptions } from './embed/server-options.js';
+export type { ServerOptions } from './embed/generated/server-options.js';
 export type { NodeStatus } from './embed/status.js';
 export { NodeError, type NodeErrorCode } from './embed/errors.js';
 export { ConfigError } from './config/errors.js';

@@ -1,3 +1,4 @@
+import { MAX_CONCURRENT_STREAMS } from '../http2/server-options.js';
 import { type Clock, SystemClock } from '../lib/clock.js';
 import type { Logger } from '../lib/logger.js';
 import { type Random, SystemRandom } from '../lib/random.js';
@@ -10,7 +11,8 @@ import { type LoginCounts, Passwords } from './auth/passwords.js';
 import { SimpleTokens, type TokenScheme } from './auth/simple-tokens.js';
 import { Audit, type AuditOptions } from './interceptors/audit.js';
 import { Authorizer } from './interceptors/authorize.js';
-import { type ClientRequests, Interceptors } from './interceptors/interceptors.js';
+import type { ClientRequests } from './interceptors/client-versions.js';
+import { intercept } from './interceptors/interceptors.js';
 import { LeaderMonitor } from './interceptors/leader-monitor.js';
 import type { Tracing } from './interceptors/tracing.js';
 import { LocalServices } from './local-services.js';
@@ -67,8 +69,8 @@ export interface ClientServiceOptions {
    */
   readonly usesCertificates?: boolean;
   readonly audit?: AuditOptions | undefined;
-  /** False if the calls per connection are limited, because a batch would count as one. */
-  readonly servesBatches?: boolean;
+  /** A limit turns batches off, because a batch would count as one call. */
+  readonly maxConcurrentStreams?: number;
   /** Counts the calls in batches. The server of each port counts the others. */
   readonly meters?: CallMeters;
   readonly clock?: Clock;
@@ -94,7 +96,7 @@ export function clientServices(
     tokens = new SimpleTokens(member),
     usesCertificates = false,
     audit: auditOptions,
-    servesBatches = true,
+    maxConcurrentStreams = Infinity,
     meters = new CallMeters(),
     clock = new SystemClock(),
     random = new SystemRandom(),
@@ -130,7 +132,7 @@ export function clientServices(
     health.table,
   );
   const audit = auditOptions ? new Audit(auditOptions, clock, member.auth) : null;
-  const interceptors = new Interceptors({
+  const { table: single, clientRequests } = intercept(services, {
     member,
     authorizer: new Authorizer(member, tokens, usesCertificates, leaderMonitor, logger),
     leaderMonitor,
@@ -140,9 +142,8 @@ export function clientServices(
     clock,
     logger,
   });
-  const single = interceptors.wrap(services);
+  const servesBatches = maxConcurrentStreams >= MAX_CONCURRENT_STREAMS;
   const batches = servesBatches ? [batchHandler(single, meters, clock, logger)] : [];
   const table = { ...single, unary: new Map([...single.unary, ...batches]) };
-  const { clientRequests } = interceptors;
   return { table, health, clientRequests, logins: passwords.counts, audit };
 }

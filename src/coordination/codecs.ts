@@ -3,8 +3,8 @@ import { exactText } from '../client/ranges.js';
 import { catchRejection } from '../lib/errors.js';
 import { isObject, rule } from '../lib/options.js';
 import {
-  assertNoDroppedField,
   assertNoRounding,
+  assertNothingLost,
   isSameJson,
   parseJson,
   stringifyExactly,
@@ -151,7 +151,7 @@ export function json(...schemas: readonly StandardSchema<unknown, unknown>[]): C
     decode: (stored) => validate(schema, decode(stored)),
     assertUpdatable(stored, value) {
       assertUpdatable(stored);
-      assertNoDroppedField(decode(stored), value);
+      assertNothingLost(decode(stored), value);
     },
   };
 }

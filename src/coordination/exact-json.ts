@@ -107,24 +107,38 @@ function hasHiddenContent(object: object): boolean {
 }
 
 /**
- * Checks that the output of a schema still has each field and item of the parsed JSON.
+ * Checks that the output of a schema still has each field, item and value of the parsed JSON.
  * @throws ValueProblem
  */
-export function assertNoDroppedField(stored: unknown, output: unknown, path: string[] = []): void {
+export function assertNothingLost(stored: unknown, output: unknown, path: string[] = []): void {
   const kept = hasToJson(output) ? output.toJSON('') : output;
-  if (typeof stored !== 'object' || stored === null || stored === kept) return;
-  for (const [name, field] of Object.entries(stored)) {
-    const keptField = Object.hasOwn(Object(kept) as object, name)
-      ? (kept as Record<string, unknown>)[name]
-      : undefined;
-    if (keptField === undefined && field !== null) {
-      const problem =
-        'the schema drops this field, so the update would delete it; ' +
-        'keep unknown fields, as z.looseObject does, or replace the value with put';
-      throw new ValueProblem(atPath([...path, name], problem));
-    }
-    if (typeof field === 'object') assertNoDroppedField(field, keptField, [...path, name]);
+  if (stored === kept) return;
+  if (kept === undefined) {
+    const problem =
+      'the schema drops this field, so the update would delete it; ' +
+      'keep unknown fields, as z.looseObject does, or replace the value with put';
+    throw new ValueProblem(atPath(path, problem));
   }
+  if (typeof stored === 'object' && stored !== null) {
+    const fields = Object(kept) as Record<string, unknown>;
+    for (const [name, field] of Object.entries(stored)) {
+      assertNothingLost(field, Object.hasOwn(fields, name) ? fields[name] : undefined, [
+        ...path,
+        name,
+      ]);
+    }
+  } else if (String(stored) !== String(kept) && !isSameTime(stored, output)) {
+    const problem =
+      'the schema changes this value, so the update would overwrite it; ' +
+      'let the schema accept it as it is, or replace the value with put';
+    throw new ValueProblem(atPath(path, problem));
+  }
+}
+
+/** A Date has no digits beyond milliseconds. */
+function isSameTime(stored: unknown, output: unknown): boolean {
+  if (!isDate(output) || /\.\d{3}0*[1-9]/.test(String(stored))) return false;
+  return new Date(stored as string).getTime() === output.getTime();
 }
 
 /**

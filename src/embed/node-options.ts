@@ -5,7 +5,7 @@ import { type OptionKey, optionList } from '../config/options.js';
 import type { LoadedConfig } from '../config/server-config.js';
 import type { ConsoleLogger, Logger } from '../lib/logger.js';
 import { is, problemWith, rule } from '../lib/options.js';
-import type { ServerOptions } from './server-options.js';
+import type { ServerOptions } from './generated/server-options.js';
 
 /**
  * Options of `raftkv server` that startNode does not accept, because they apply only to the

@@ -7,7 +7,7 @@
  */
 import { createHash, randomBytes } from 'node:crypto';
 import { readdirSync } from 'node:fs';
-import { mkdir, readdir, rename, rm } from 'node:fs/promises';
+import { lutimes, mkdir, readdir, rename, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { ConfigError } from '../config/errors.js';
@@ -88,6 +88,17 @@ export async function prepareTemporaryDirectory(dataDir: string): Promise<void> 
     `cannot create ${parent} as a directory that only this user can enter; ` +
       'set dataDir, or set TMPDIR to a writable directory',
   );
+}
+
+/**
+ * Marks all files as used now. Cleaners of /tmp delete files that are some days old, and a member
+ * stops if it loses one.
+ */
+export async function touchFiles(dataDir: string): Promise<void> {
+  const now = new Date();
+  // The member deletes files meanwhile.
+  const names = await readdir(dataDir, { recursive: true }).catch(() => []);
+  await Promise.allSettled(names.map((name) => lutimes(join(dataDir, name), now, now)));
 }
 
 /**

@@ -113,7 +113,9 @@ const MAX_SHOWN_LENGTH = 12;
 function describe(value: unknown): string {
   switch (typeof value) {
     case 'string':
-      return value.length <= MAX_SHOWN_LENGTH ? `'${value}'` : 'a string';
+      return value.length <= MAX_SHOWN_LENGTH
+        ? `'${value}'`
+        : `this string of ${value.length} characters`;
     case 'function':
       return 'a function';
     case 'bigint':

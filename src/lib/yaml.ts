@@ -1,9 +1,14 @@
-import { LineCounter, parseDocument } from 'yaml';
+import { type ErrorCode, LineCounter, parseDocument } from 'yaml';
 
 /** White space that YAML does not treat as such, and other characters that editors do not show. */
 const INVISIBLE = /(?!\r?$| )[\s\p{C}]/u;
 /** The end of a parser's message: advice for programmers, or text of the file that may be secret. */
 const APPENDIX = /(?<=\w)(: |; please).*/s;
+/** The causes for which the parser's message has text of the file in another place. */
+const CAUSES: Partial<Record<ErrorCode, string>> = {
+  BAD_DQ_ESCAPE: 'Invalid escape sequence',
+  TAG_RESOLVE_FAILED: 'A value that begins with ! needs quotation marks',
+};
 
 /**
  * Parses YAML or JSON. All scalars are strings, so a value such as 0123 stays as written. The caller
@@ -28,9 +33,9 @@ export function parseYaml(text: string, name: string) {
     const found = INVISIBLE.exec(line);
     return found ? `; column ${found.index + 1} has the character ${codeOf(found[0])}` : '';
   };
-  const [problem] = document.errors.map(({ message, pos: [offset] }) => {
+  const [problem] = document.errors.map(({ code, message, pos: [offset] }) => {
     const end = offset < text.length ? `; stopped at ${codeOf(text.slice(offset))}` : '';
-    const cause = message.replace(APPENDIX, '');
+    const cause = CAUSES[code] ?? message.replace(APPENDIX, '');
     return `${placeOf(offset)}: invalid YAML or JSON: ${cause}${invisibleAt(offset) || end}`;
   });
   return { document, problem, lineOf, placeOf, invisibleAt };

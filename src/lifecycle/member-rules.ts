@@ -2,7 +2,6 @@
  * The rules for a process that has data. They decide whether the process's member may stay in its
  * cluster, and when the data may be set aside.
  */
-import { isDeepStrictEqual } from 'node:util';
 import { formatId } from '../lib/ids.js';
 import { majoritySize } from '../lib/voters.js';
 import { MemberError } from '../member/errors.js';
@@ -193,8 +192,9 @@ function whyRemoved({ own }: MemberState, members: MemberAnswer[]) {
  */
 function hasLogOf({ log: peer }: Replica, { log: own }: Replica): boolean {
   if (!peer || !own || peer.lastIndex < own.lastIndex) return false;
-  const entry = peer.termHistory.findLast(({ index }) => index <= own.lastIndex);
-  return isDeepStrictEqual(entry, own.termHistory.at(-1));
+  const theirs = peer.termHistory.findLast(({ index }) => index <= own.lastIndex);
+  const ours = own.termHistory.at(-1);
+  return (['index', 'term', 'checksum'] as const).every((name) => theirs?.[name] === ours?.[name]);
 }
 
 /**

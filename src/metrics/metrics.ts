@@ -2,7 +2,7 @@ import type { ConnectionBudget } from '../admission/connection-budget.js';
 import type { MemoryBudget } from '../admission/memory-budget.js';
 import type { LoginCounts } from '../api/auth/passwords.js';
 import { CODE_NAMES } from '../api/errors.js';
-import type { ClientRequests } from '../api/interceptors/interceptors.js';
+import type { ClientRequests } from '../api/interceptors/client-versions.js';
 import type { ScheduledBackups } from '../backup/schedule.js';
 import { AlarmType } from '../kv/alarms.js';
 import type { Histogram, OutcomeHistograms } from '../lib/histogram.js';

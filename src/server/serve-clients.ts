@@ -7,7 +7,6 @@ import { ScheduledBackups } from '../backup/schedule.js';
 import { openBackupStore } from '../backup/stores/location.js';
 import { ConfigError } from '../config/errors.js';
 import { heapLimits } from '../config/heap.js';
-import { MAX_CONCURRENT_STREAMS } from '../http2/server-options.js';
 import { SystemClock } from '../lib/clock.js';
 import { asError } from '../lib/errors.js';
 import { type Logger, RoutineWarning } from '../lib/logger.js';
@@ -120,7 +119,7 @@ async function openServices(startup: Startup, { member, audit }: Running, meters
     jwtKeys && new (await import('../api/auth/jwt-tokens.js')).JwtTokens(member, jwtKeys, logger);
   return clientServices(member, logger, {
     meters,
-    servesBatches: config.maxConcurrentStreams >= MAX_CONCURRENT_STREAMS,
+    maxConcurrentStreams: config.maxConcurrentStreams,
     maxTxnOps: config.maxTxnOps,
     maxRequestBytes: config.maxRequestBytes,
     maxReplyBytes: config.maxResponseBytes || heapLimits().replyBytes,

@@ -1,11 +1,11 @@
 import type { X509Certificate } from 'node:crypto';
 import type { Socket } from 'node:net';
-import { decodeText } from '../lib/decode-text.js';
 import { asError } from '../lib/errors.js';
 import { groupBy } from '../lib/group-by.js';
 import { LimitedLog, type Logger } from '../lib/logger.js';
 import { named, type NamedFile, readTlsFile, TlsFileError } from './certificate-files.js';
 import { type CertificateId, certificateId, revokedIds } from './certificate-ids.js';
+import { pemBlocks } from './pem.js';
 import { OpenConnections } from './reloading.js';
 
 /**
@@ -74,17 +74,16 @@ export class RevocationList {
   }
 }
 
-const PEM = /-----BEGIN X509 CRL-----([\s\S]+?)-----END X509 CRL-----/g;
-
 /**
  * Returns the certificates in any number of revocation lists, which are all PEM or all DER. Like
  * etcd, it checks neither a list's signature nor its next update time.
  * @throws TlsFileError
  */
 function readLists(file: NamedFile, bytes: Buffer): CertificateId[] {
-  const blocks = [...decodeText(bytes).matchAll(PEM)];
-  const lists =
-    blocks.length === 0 ? [bytes] : blocks.map(([, text = '']) => Buffer.from(text, 'base64'));
+  const blocks = pemBlocks(bytes).filter((block) => block.startsWith('-----BEGIN X509 CRL-----'));
+  const contentOf = (block: string) =>
+    Buffer.from(block.replaceAll(/-----.+?-----/g, ''), 'base64');
+  const lists = blocks.length === 0 ? [bytes] : blocks.map(contentOf);
   try {
     return lists.flatMap(revokedIds);
   } catch (thrown) {

@@ -8,6 +8,7 @@ import { LoginQueue, type WaitingCall } from '../auth/login-queue.js';
 import { SharedReads } from '../auth/shared-reads.js';
 import type { TokenScheme } from '../auth/simple-tokens.js';
 import { INVALID_AUTH_TOKEN, StatusError, toStatus } from '../errors.js';
+import type { Interceptor } from './chain.js';
 import type { LeaderMonitor } from './leader-monitor.js';
 
 /**
@@ -62,6 +63,14 @@ export class Authorizer {
       linearizableRead: () => leaderMonitor.unlessOutage(() => member.linearizableRead()),
     });
   }
+
+  readonly interceptor: Interceptor = (method, next) => (exchange) => {
+    const proceed = (refusal: CallStatus | null) =>
+      refusal ? exchange.reply(refusal) : next(exchange);
+    const decided = this.checkRequest(method, exchange.call, exchange.request);
+    if (!(decided instanceof Promise)) return proceed(decided);
+    decided.then(proceed).catch((thrown: unknown) => exchange.reply(toStatus(thrown, this.logger)));
+  };
 
   /**
    * Authenticates and authorizes a request, and sets `call.caller` if the caller is not known yet.

@@ -2,6 +2,8 @@ import type { Clock } from '../../lib/clock.js';
 import type { MemberApi } from '../../member/api.js';
 import type { CallContext, CallStatus } from '../../rpc/handlers.js';
 import { isUnavailable, NO_LEADER, NO_LEADER_YET, StatusError } from '../errors.js';
+import type { Check } from './chain.js';
+import { CLIENT_API_VERSION } from './client-versions.js';
 
 /** A metadata key that etcd's clients send. See `requiresLeader`. */
 export const HAS_LEADER = 'hasleader';
@@ -96,4 +98,16 @@ export class LeaderMonitor {
     for (const end of this.#calls) end();
     this.#calls.clear();
   }
+}
+
+/**
+ * Refuses a unary call that requires a leader while there is none. A login of etcd's Go client, which
+ * sends its API version, waits through an election. Our client tries another member instead.
+ */
+export function checkLeader(member: MemberApi): Check {
+  return ({ name }, call) => {
+    if (!requiresLeader(call) || member.status().leaderId !== null) return null;
+    const waits = name === 'Authenticate' && call.metadata(CLIENT_API_VERSION) !== undefined;
+    return waits ? null : NO_LEADER;
+  };
 }

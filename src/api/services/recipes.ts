@@ -12,6 +12,7 @@ import {
 import { prefixRange } from '../../coordination/values.js';
 import { type KeyString, keyToBytes, toKeyString } from '../../kv/key.js';
 import { asError } from '../../lib/errors.js';
+import { namesLease } from '../../lib/lease-names.js';
 import type { LeaseId } from '../../member/api.js';
 import { LeaseService } from '../../rpc/generated/etcdserverpb.js';
 import {
@@ -199,7 +200,7 @@ export class Recipes {
       const entry = await enqueue(store, rule, lease, value ?? '');
       if (entry.found === null) return { entry, modRevision: entry.revision };
       const { key, createRevision, revision } = entry;
-      if (entry.found.lease !== lease) {
+      if (entry.found.lease !== lease && namesLease(lease.toString(16), entry.found.lease)) {
         // The key is from before a restore. If the lease exists, its ID was granted again since.
         const { TTL } = await store.call(LeaseService.LeaseTimeToLive, { ID: lease });
         if (TTL < 0) throw new RecipeError(EtcdError.leaseNotFound);

@@ -11,7 +11,7 @@ import { badArguments, ExitCode, Failure } from '../failure.js';
 import { integer, parsed, toggle, value } from '../flags.js';
 import { freezeYoungGeneration } from '../memory-tuning.js';
 import { jsonLine, note, withProgress, writeOut } from '../output.js';
-import { bytesOf, quoted, toBytes } from '../transfer/entries.js';
+import { bytesOf, quoted, quotedForReview, toBytes } from '../transfer/entries.js';
 import { FILE_FORMATS, type FileFormat, LAYOUTS, readEntries } from '../transfer/file.js';
 import {
   assertUnchanged,
@@ -60,6 +60,7 @@ const exportKeys = defineCommand({
       const { key, rangeEnd } = prefixRange(prefix);
       let isEmpty = true;
       let leftOut = 0;
+      const pending: string[] = [];
       freezeYoungGeneration();
       for await (const { kvs } of pagesOf(client, key, { rangeEnd, revision: flags.rev })) {
         let lines = '';
@@ -71,9 +72,11 @@ const exportKeys = defineCommand({
           lines += layout.entry(stored.key.subarray(prefix.length), stored.value, isEmpty);
           isEmpty = false;
         }
-        if (!(await writeOut([lines]))) return;
+        // YAML that is cut off is still valid, so an import would prune the keys that it lacks.
+        if (layout === LAYOUTS.yaml) pending.push(lines);
+        else if (!(await writeOut([lines]))) return;
       }
-      await writeOut([isEmpty ? '{}\n' : layout.end]);
+      await writeOut([...pending, isEmpty ? '{}\n' : layout.end]);
       if (leftOut > 0) {
         note(
           `keys left out because they have a lease or contain ${RESERVED}: ${leftOut}. An import ` +
@@ -189,9 +192,9 @@ function printPlan(globals: Globals, plan: Plan, showsValues: boolean, written?:
   }
 
   const lines = changes.flatMap(({ kind, key, previousValue, value }) => [
-    `${SIGNS[kind]} ${quoted(key)}`,
-    ...(previousValue ? [`    - ${quoted(previousValue)}`] : []),
-    ...(value ? [`    + ${quoted(value)}`] : []),
+    `${SIGNS[kind]} ${quotedForReview(key)}`,
+    ...(previousValue ? [`    - ${quotedForReview(previousValue)}`] : []),
+    ...(value ? [`    + ${quotedForReview(value)}`] : []),
   ]);
   const summary = Object.entries(counts)
     .map(([kind, count]) => `${count} ${kind}`)

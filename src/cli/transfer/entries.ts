@@ -37,10 +37,15 @@ export function textOf(bytes: Buffer): string {
 }
 
 /** Returns `textOf(bytes)` in double quotes, which JSON and YAML read alike. */
-export function quoted(bytes: Buffer): string {
+export function quoted(bytes: Buffer, invisible: RegExp = INVISIBLE): string {
   const escaped = (character: string): string =>
-    `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`;
-  return JSON.stringify(textOf(bytes)).replace(INVISIBLE, escaped);
+    character.replace(/./gs, (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`);
+  return JSON.stringify(textOf(bytes)).replace(invisible, escaped);
+}
+
+/** Like `quoted`, but a reviewer can also tell odd spaces and characters without a width. */
+export function quotedForReview(bytes: Buffer): string {
+  return quoted(bytes, /(?! )[\s\p{C}\ufffd]/gu);
 }
 
 /** Returns the bytes that a string of the file stands for. */

@@ -99,6 +99,9 @@ export async function compareWithCluster(
   return { changes, revision };
 }
 
+/** Half of the smallest default jump of a restore, because the backup has an older revision. */
+const MIN_JUMP = 500_000_000;
+
 /**
  * Checks that no key of a change was written or deleted after the revision `since`.
  * @throws Failure
@@ -114,6 +117,10 @@ export async function assertUnchanged(
   if (since > revision) refuse(`the cluster is at revision ${revision}, not yet at ${since}`);
   const written = changes.find(({ modRevision }) => modRevision > since);
   if (written) refuse(`${showKey(written.key)} was written after revision ${since}`);
+  // A restore brings back old keys with their old revisions, so only its jump gives it away.
+  if (changes.length > 0 && revision - since > MIN_JUMP) {
+    refuse(`the cluster has been restored since revision ${since}`);
+  }
   const added = changes.filter(({ modRevision }) => modRevision === 0).map(({ key }) => key);
   if (added.length === 0 || since === revision) return;
   // Only the history shows whether a key that is missing now has been deleted.

@@ -51,8 +51,8 @@ async function fits(client: Client, changes: readonly Change[]): Promise<boolean
     await client.txn(transactionOf(impossible, (text) => Buffer.alloc(byteLengthOf(text))));
     return true;
   } catch (thrown) {
-    // Limits are checked before permissions, and a dry run needs only the permission to read.
-    if (hasReason(thrown, 'PERMISSION_DENIED')) return true;
+    // Limits are checked first. A dry run needs neither free space nor the permission to write.
+    if (hasReason(thrown, 'PERMISSION_DENIED') || hasReason(thrown, 'NO_SPACE')) return true;
     if (isTooLarge(thrown)) return false;
     throw thrown;
   }

@@ -3,6 +3,7 @@ import { opPut } from '../../client/messages.js';
 import type { KeyValue } from '../../client/types.js';
 import { RaftkvError } from '../../lib/errors.js';
 import { formatPaddedId } from '../../lib/ids.js';
+import { namesLease } from '../../lib/lease-names.js';
 import { parseLabel } from '../../lib/recipe-keys.js';
 import { toDate } from '../../lib/this-process.js';
 import { type Context, type Operation, run, type Task } from '../context.js';
@@ -68,7 +69,10 @@ export async function readHolder(
   name: string,
   owner: KeyValue,
 ): Promise<Holder> {
-  return toHolder(owner, await readIfPermitted(operation, labelKey(name, owner.lease)));
+  // A restore changes the ID of a lease, but not the keys that are named after it.
+  const id = owner.key.toString('latin1', owner.key.lastIndexOf('/') + 1);
+  const key = namesLease(id, owner.lease) ? `${name}@${id}` : labelKey(name, owner.lease);
+  return toHolder(owner, await readIfPermitted(operation, key));
 }
 
 export function toHolder({ createRevision, lease }: KeyValue, label?: KeyValue): Holder {

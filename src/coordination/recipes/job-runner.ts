@@ -116,8 +116,10 @@ export class JobRunner extends Participant {
     const { clock, logger } = this.context;
     if (clock.now() < (this.#quietUntil.get(message) ?? -Infinity)) return;
     this.#quietUntil.set(message, clock.now() + WARNING_INTERVAL_MS);
-    logger.warn({ job: this.name, ...fields }, message);
-    if (fields.err) this.#notify(fields.err);
+    // These errors describe the cluster, so a stack trace would not help.
+    const { err, ...others } = fields;
+    logger.warn({ job: this.name, ...others, reason: err?.message }, message);
+    if (err) this.#notify(err);
   }
 
   /** Takes one step, or waits until a key changes, an attempt ends, or the next step is due. */

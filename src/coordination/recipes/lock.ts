@@ -394,7 +394,9 @@ async function leaveQueue(
     const success = lease.mayHaveOtherKeys ? [opGet(key)] : [opDelete(key), ...deleteLabel];
     isLost = !(await client.txn({ compare: isUnchanged(own), success }, call)).succeeded;
     // A restored key would block the lock for a TTL, although its client has now left.
-    if (isLost) await client.txn(ifCreatedAt(key, createRevision, ...success), call);
+    if (isLost && !lease.mayHaveOtherKeys) {
+      await client.txn(ifCreatedAt(key, createRevision, ...success), call);
+    }
     return !isLost;
   });
   if (isLost && !wasLost) lease.reportLoss(keyLost(key.toString()));

@@ -28,12 +28,14 @@ import { type MemberPlan, nodeConfig } from '../node-options.js';
 import {
   prepareTemporaryDirectory,
   removeTemporaryDirectory,
+  touchFiles,
   unusedDirectories,
 } from '../temporary-directory.js';
 import { NodeServer } from './node-server.js';
 import { PeerWork } from './peer-work.js';
 
 const RETRY_MS = 25;
+const TOUCH_INTERVAL_MS = 3_600_000;
 /**
  * The number of election timeouts that a member with a temporary directory waits for a leader after
  * starting. If there is still no leader, the member warns that it is using files from an earlier
@@ -65,6 +67,9 @@ export async function hostMember(parts: HostParts): Promise<void> {
   prepareDataDir(config.dataDir, 'dataDir');
   const unlock = await lockUnlessServed(config.dataDir, signal);
   if (unlock === null) return;
+  const touching = isTemporary
+    ? setInterval(() => void touchFiles(config.dataDir), TOUCH_INTERVAL_MS)
+    : undefined;
   try {
     const nodes = new NodeServer(options, config, logger);
     // Starting the member can be slow. Listen on the socket first, so that other processes can
@@ -79,6 +84,7 @@ export async function hostMember(parts: HostParts): Promise<void> {
     if (isDisposable) await removeFiles(config, logger);
     else logger.info({ dataDir: config.dataDir }, 'keeping the files for the next start');
   } finally {
+    clearInterval(touching);
     await unlock();
   }
 }

@@ -224,17 +224,21 @@ export class MemberIdentity implements ClusterIdentity {
    * for each authenticated caller.
    */
   stopIfSecondCluster(caller: Introduction): void {
-    const { memberId, consensus, clock, electionTimeoutMs } = this.context;
+    const { memberId, consensus, clock, electionTimeoutMs, selfManagement } = this.context;
     const { fromId, toId, timeline, knownIncarnation, hasLeader } = caller;
     if (!knownIncarnation || consensus.isStopped || relate(this, caller) !== 'unrelated') return;
     // A rehearsal of a restore can have the IDs and addresses of the original, so it proves less.
     const hasRunThere = toId === memberId && timeline?.origin === 0n;
     // A replica gets a new ID when it loses its data, so only its address can match.
-    const hasBegunAlone = this.incarnation.number === 1 && consensus.otherVoters.length === 0;
+    const hasBegunAlone =
+      selfManagement && this.incarnation.number === 1 && consensus.otherVoters.length === 0;
     if (!hasLeader && this.#claim?.fromId === fromId) this.#claim = null;
     if (!hasLeader || !consensus.hasActiveLeader() || !(hasRunThere || hasBegunAlone)) return;
+    const claimMs = CLAIM_TIMEOUTS * electionTimeoutMs;
+    // A caller that has fallen silent must not confirm a claim of much later.
+    if (this.#claim && clock.now() > this.#claim.at + 10 * claimMs) this.#claim = null;
     this.#claim ??= { fromId, at: clock.now() };
-    const hasLasted = clock.now() >= this.#claim.at + CLAIM_TIMEOUTS * electionTimeoutMs;
+    const hasLasted = clock.now() >= this.#claim.at + claimMs;
     if (this.#claim.fromId === fromId && !hasLasted) return;
     const text =
       `this member has started a second cluster: ${describeCaller(caller)}. The data directory ` +

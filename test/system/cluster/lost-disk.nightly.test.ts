@@ -1,8 +1,9 @@
 /* A member that has lost its disk never starts a second cluster, and honest first starts work. */
 import assert from 'node:assert/strict';
-import { existsSync } from 'node:fs';
+import { copyFileSync, existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { startNode } from '../../../src/index.js';
 import { methods } from '../../support/wire/etcd-messages.js';
 import { raftkv } from '../../unit/cli/raftkv.js';
@@ -170,4 +171,20 @@ test('a member does not ignore --restore-from if the others started empty', opti
     restarted.start([flag]);
     await assertHasKey(restarted);
   });
+});
+
+test('a wrong peer URL in another cluster does not stop a single member', options, async (t) => {
+  const [alone, other] = [await start(t, 1), await start(t, 3)];
+  const single = await loseDisk(alone, 'm1');
+  copyFileSync(join(other.directory, 'secret'), join(alone.directory, 'secret'));
+  single.start();
+  await assertServes(single);
+  const run = (...args: string[]) =>
+    raftkv([`--endpoints=${other.member('m1').endpoint}`, ...args]);
+  const added = await run('member', 'add', 'm4', '--learner', `--peer-urls=${peerUrl(single)}`);
+  assert.equal(added.code, 0, added.stderr);
+  await single.logs(/mismatch/);
+  // A second cluster would stop after three election timeouts.
+  await sleep(4_000);
+  await assertServes(single);
 });

@@ -257,6 +257,16 @@ test('a small file does not read all the keys between its own', async (t) => {
   assert.ok(pages.flatMap(({ kvs }) => kvs).length < 1500);
 });
 
+test('an export of YAML that fails prints nothing, because a part would be valid', async (t) => {
+  await load('--prefix cut/', numbered(3000));
+  const failure = new ClientError('CLIENT_UNAVAILABLE', 'Connection dropped');
+  t.mock
+    .method(Client.prototype, 'get')
+    .mock.mockImplementationOnce(() => Promise.reject(failure), 1);
+  const { code, stdout } = await run('export -w yaml cut/');
+  assert.deepEqual([code === 0, stdout], [false, '']);
+});
+
 test('a prefix that ends in a letter or digit is refused, and any other works', async () => {
   await client.put('prod-eu/a', '');
   for (const prefix of ['prod', 'v2', 'größé', 'cafe\u0301']) {
@@ -292,11 +302,11 @@ test('a dry run and the import agree on whether it is atomic', async () => {
 
 test('only --diff shows values, and they stay text', async () => {
   await load('--prefix f/', { a: 'old\x1b[2J', b: 'gone' });
-  const file = { a: 'new\u202e\n' };
+  const file = { a: 'new\u202e\u00a0\u200b\u{e0041}\n' };
   const flags = '--prefix f/ --prune --dry-run';
   assert.match(
     (await load(`${flags} --diff`, file)).stdout,
-    /^~ "f\/a"\n {4}- "old\\u001b\[2J"\n {4}\+ "new\\u202e\\n"\n- "f\/b"\n {4}- "gone"\n/,
+    /^~ "f\/a"\n {4}- "old\\u001b\[2J"\n {4}\+ "new\\u202e\\u00a0\\u200b\\udb40\\udc41\\n"\n- "f\/b"\n {4}- "gone"\n/,
   );
   const changes = async (more: string) =>
     JSON.parse((await load(flags + more, file)).stdout).changes;
@@ -380,6 +390,8 @@ test('bad YAML is refused at its line, without a value in the message', async ()
     ['---\nb: secret', /:2: .*multiple documents;? ?(?!please)/],
     ['b:\n# c: secret', /:2: a key or value is missing/],
     ['b: !secret', /:2: tags/],
+    ['b: !secret!', /:2: .*begins with ! needs quotation marks/],
+    ['b: "\\Usecret12"', /:2: .*Invalid escape sequence/],
     ['b: *secret', /:2: an alias \(\*\) has no anchor/],
     ['b: |secret', /:2: invalid YAML/],
     ['b: &b {c: *b}', /:2: it is nested more than 64/],
@@ -396,4 +408,14 @@ test('bad YAML is refused at its line, without a value in the message', async ()
     assert.equal(code, 3);
   }
   assert.equal((await load('--prefix y/ --format yaml', '# only a comment')).code, 3);
+});
+
+test('--if-revision fails after a restore has brought back a key', async () => {
+  await load('--prefix back/', { stays: '', old: '' });
+  const backup = join(folder, 'backup.db');
+  assert.equal((await run(`snapshot save ${backup}`)).code, 0);
+  const { header } = await client.del('back/old');
+  assert.equal((await run(`snapshot restore --yes ${backup}`)).code, 0);
+  const flags = `--prefix back/ --prune --if-revision ${header.revision}`;
+  assert.match((await load(flags, { stays: '' })).stderr, /has been restored since/);
 });

@@ -1,7 +1,6 @@
 // The files that are generated from the table of options.
 import { environmentName, optionList } from '../../../src/config/options.js';
 import { IGNORED, REJECTED } from '../../../src/config/unsupported.js';
-import { SERVER_KEYS } from '../../../src/embed/node-options.js';
 import { groupBy } from '../../../src/lib/group-by.js';
 
 /** The table of all options in config/README.md. */
@@ -53,44 +52,4 @@ export function unsupportedReference(): string {
     ...rows(IGNORED, 'ignored'),
     ...rows(REJECTED, 'rejected, unless it is off'),
   ].join('');
-}
-
-/** The types for the labels of `Kind`, except for choices. */
-const TYPES: Readonly<Record<string, string>> = {
-  'true|false': 'boolean',
-  number: 'number',
-  duration: 'string | number',
-  milliseconds: 'string | number',
-  size: 'string | number',
-  URLs: 'string | readonly string[]',
-  'one,two,...': 'string | readonly string[]',
-  'path|URL': 'string',
-};
-
-function typeOf(label: string): string {
-  const isChoice = /^[\w.-]+(\|[\w.-]+)+$/.test(label);
-  return TYPES[label] ?? (isChoice ? `'${label.replaceAll('|', "' | '")}'` : 'string');
-}
-
-function docComment(text: string): string {
-  const line = `  /** ${text} */\n`;
-  if (line.length <= 100) return line;
-  return `  /**\n${text.replace(/(.{1,95})( |$)/g, '   * $1\n')}   */\n`;
-}
-
-/** The text of src/embed/server-options.ts. */
-export function serverOptionsType(): string {
-  const properties = optionList
-    .filter(({ flag }) => SERVER_KEYS.has(flag))
-    .map(({ flag, kind, defaultText, help }) => {
-      const comment = docComment(defaultText ? `${help} Default: \`${defaultText}\`.` : help);
-      const name = flag.includes('-') ? `'${flag}'` : flag;
-      return `${comment}  readonly ${name}?: ${typeOf(kind.label)} | undefined;\n`;
-    });
-  return `// Do not edit. \`npm run rewrite\` generates this file from the options in src/config/groups.
-
-/** The options of \`raftkv server\` that {@link NodeOptions.server} accepts. */
-export interface ServerOptions {
-${properties.join('')}}
-`;
 }

@@ -7,7 +7,7 @@ import { fileURLToPath } from 'node:url';
 import { optionKeys } from '../../../src/config/options.js';
 import { requireBootstrap, type ServerConfig } from '../../../src/config/server-config.js';
 import { loadConfig } from './load.js';
-import { exampleFile, optionReference, serverOptionsType, unsupportedReference } from './pages.js';
+import { exampleFile, optionReference, unsupportedReference } from './pages.js';
 
 const folder = fileURLToPath(new URL('../../../config', import.meta.url));
 const read = (name: string): string => readFileSync(join(folder, name), 'utf8');
@@ -22,14 +22,11 @@ Names with \`experimental-\` in front mean the same. The log contains a line for
 
 ${unsupportedReference()}`;
 
-const SERVER_OPTIONS = '../src/embed/server-options.ts';
-
 // `npm run rewrite` regenerates these files.
 if (process.env['npm_lifecycle_event'] === 'rewrite') {
   const [introduction = ''] = read('README.md').split(TABLE_HEADING);
   writeFileSync(join(folder, 'README.md'), introduction + TABLE_HEADING + tables);
   writeFileSync(join(folder, 'raftkv.example.yaml'), exampleFile());
-  writeFileSync(join(folder, SERVER_OPTIONS), serverOptionsType());
 }
 
 async function load(...args: string[]): Promise<ServerConfig> {
@@ -45,10 +42,6 @@ test('the tables in config/README.md are up to date', () => {
 
 test('config/raftkv.example.yaml is up to date', () => {
   assert.equal(read('raftkv.example.yaml'), exampleFile());
-});
-
-test('the type of the option server of startNode is up to date', () => {
-  assert.equal(read(SERVER_OPTIONS), serverOptionsType(), 'run npm run rewrite');
 });
 
 test('the example file with every key uncommented is accepted and changes nothing', async () => {

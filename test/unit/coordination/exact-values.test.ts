@@ -27,7 +27,7 @@ test('a write fails if reading would change the value again', async () => {
   await cluster.client.put('k', '{"wait":5}');
   await assert.rejects(
     timeouts.update('k', (old) => old!),
-    error,
+    { ...BAD_VALUE, message: /wait: the schema changes this value/ },
   );
   assert.equal(await cluster.valueOf('k'), '{"wait":5}');
   const transforms: ((value: { list: number[]; date?: Date }) => unknown)[] = [
@@ -176,11 +176,25 @@ test('update fails without writing if the schema has dropped a field', async () 
     ['{"n":1,"owner":"a"}', 'owner'],
     ['{"rules":[{"id":1},{"id":2,"note":{}}]}', 'rules.1.note'],
     ['{"constructor":1}', 'constructor'],
+    ['{"n":1,"deletedAt":null}', 'deletedAt'],
   ] as const) {
     const message = RegExp(`: ${path}: the schema drops this field.*z.looseObject`);
     await assert.rejects(change(z.object(fields), stored), { ...BAD_VALUE, key: 'k', message });
     assert.equal(await cluster.valueOf('k'), stored);
   }
+  for (const [a, stored] of [
+    [z.enum(['x']).catch('x'), 'new'],
+    [z.coerce.number(), '1234567890123456789'],
+    [z.coerce.date(), '2027-01-01T00:00:00.123456Z'],
+  ] as const) {
+    const changed = change(z.looseObject({ a }), `{"a":"${stored}"}`);
+    await assert.rejects(changed, /: a: the schema changes this value/);
+  }
+  const converting = z.looseObject({ at: z.coerce.date(), size: z.coerce.number() });
+  assert.equal(
+    await change(converting, '{"at":"2027-01-01T02:00:00+02:00","size":"5"}'),
+    '{"at":"2027-01-01T00:00:00.000Z","size":5,"n":2}',
+  );
   assert.equal(await change(z.object(fields), '{}'), '{"n":2}');
   assert.equal(await change(z.looseObject(fields), '{"n":1,"owner":"a"}'), '{"n":2,"owner":"a"}');
 });

@@ -104,7 +104,9 @@ test('two schedules side by side are reported, and no tick runs twice', async ()
   start(undefined, { schedule: every(3 * MINUTE_MS), host: 'b' });
   await clock.run(6 * MINUTE_MS);
   assert.deepEqual([done, errors[0]], [[2, 3, 4, 6], 'COORDINATION_CONFLICT']);
-  const reports = log.with('the replicas of a job have different schedules').map(({ err }) => err);
+  const reports = log
+    .with('the replicas of a job have different schedules')
+    .map((line) => line['reason']);
   assert.match(reports.join(), /on b: .* on a: /);
 });
 
@@ -167,7 +169,8 @@ test('a clock that is behind is reported, and adds no ticks', async () => {
   start(undefined, { skewMs: -30 * MINUTE_MS });
   await clock.run(5 * MINUTE_MS);
   assert.deepEqual(done, minutes(61, 65));
-  assert.match(String(log.lines[0]?.err), /the clock on right has reached 1970-01-01T01:00/);
+  assert.match(String(log.lines[0]?.['reason']), /the clock on right has reached 1970-01-01T01:00/);
+  assert.equal(log.lines[0]?.err, undefined, 'a logger would print its stack');
 });
 
 test('a clock that is set back repeats no tick', async () => {

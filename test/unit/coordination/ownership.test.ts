@@ -248,3 +248,17 @@ test('a long queue at a semaphore costs each client as much as a short one', asy
   const [short, long] = [await keysPerClient(20), await keysPerClient(120)];
   assert.ok(short > 0 && long < 2 * short, `${long} keys per client instead of ${short}`);
 });
+
+test('the holder of a restored lock still has its host', async (t) => {
+  const cluster = await runningCluster(t);
+  const client = cluster.client();
+  const label = JSON.stringify({ host: 'web-1', pid: 7, since: new Date(0) });
+  await cluster.run(client.leaseGrant(60, 0xabcn));
+  await cluster.run(client.put('l/abc', '', { lease: 0xabcn }));
+  await cluster.run(client.put('l@abc', label, { lease: 0xabcn }));
+  const restore = await backUp(cluster);
+  await restore();
+  await cluster.advance(2_000);
+  const holder = await cluster.run(cluster.coordinator(0, { logger }).holder('l'));
+  assert.equal(holder?.host, 'web-1');
+});

@@ -119,9 +119,9 @@ test('calls with large headers and no message do not keep a new client out', asy
 test('a client with credentials may send large requests before the first one is complete', async (t) => {
   stopTime(t);
   const budget = new MemoryBudget({ limitBytes: 400 * KIB, isAuthEnabled: () => true });
-  const { interceptors } = intercepting();
+  const { wrap } = intercepting();
   const { path } = KVService.Put;
-  const table = interceptors.wrap({
+  const table = wrap({
     unary: new Map([[path, () => undefined]]),
     streams: new Map(),
   });
@@ -533,7 +533,7 @@ test('the messages of one frame take turns, and later frames wait for them', asy
 test('a user with many connections does not evict a user who holds more on a single connection', async (t) => {
   stopTime(t);
   const budget = new MemoryBudget({ limitBytes: 4 * MIB, isAuthEnabled: () => true });
-  const { interceptors } = intercepting();
+  const { wrap } = intercepting();
   const { path } = WatchService.Watch;
   let charges = 0;
   const cancelled = new Set<string | undefined>();
@@ -545,7 +545,7 @@ test('a user with many connections does not evict a user who holds more on a sin
     onEnd() {},
     onCancel: () => cancelled.add(call.caller?.user),
   });
-  const table = interceptors.wrap({ unary: new Map(), streams: new Map([[path, watch]]) });
+  const table = wrap({ unary: new Map(), streams: new Map([[path, watch]]) });
   const { dial } = await serveTest({ budget, table });
   const hold = async (token: string, messages: number): Promise<void> => {
     const goal = charges + messages;

@@ -177,7 +177,7 @@ async function limitedPort() {
     onEnd() {},
     onCancel() {},
   });
-  const table = intercepting().interceptors.wrap({
+  const table = intercepting().wrap({
     unary: new Map(),
     streams: new Map([[path, hold]]),
   });

@@ -287,6 +287,8 @@ test("the handler gets the common name of the client's certificate, null without
     const options = authority === undefined ? {} : { 'grpc.default_authority': authority };
     const client = new Client(`127.0.0.1:${port}`, creds, {
       ...options,
+      // Node.js 26 refuses an IP address as the server name of TLS.
+      'grpc.ssl_target_name_override': 'localhost',
       'grpc.use_local_subchannel_pool': 1,
     });
     await callRaw(client, ECHO, Buffer.alloc(0));

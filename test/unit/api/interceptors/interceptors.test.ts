@@ -289,18 +289,18 @@ test('logs slow calls with their sizes, at most one per method in ten seconds', 
 });
 
 test('counts calls by the API version of the client, up to a limit', async () => {
-  const { outcome, open, interceptors } = calling({ isEnabled: false });
+  const { outcome, open, clientRequests } = calling({ isEnabled: false });
   const versioned = (version: string) =>
     new TestCall({ metadata: { 'client-api-version': version } });
   await outcome(PUT, versioned('3.7'));
   open(WATCH, versioned('3.7'));
   for (let number = 0; number < 200; number++) await outcome(PUT, versioned(String(number)));
-  assert.deepEqual(interceptors.clientRequests.get('3.7'), { unary: 1, stream: 1 });
-  assert.deepEqual(interceptors.clientRequests.get('other'), { unary: 101, stream: 0 });
+  assert.deepEqual(clientRequests.get('3.7'), { unary: 1, stream: 1 });
+  assert.deepEqual(clientRequests.get('other'), { unary: 101, stream: 0 });
 });
 
 test('keeps no text of a client that is not a version', async () => {
-  const { outcome, interceptors } = calling({ isEnabled: false });
+  const { outcome, clientRequests } = calling({ isEnabled: false });
   await outcome(PUT, new TestCall({ metadata: { 'client-api-version': '3'.repeat(60_000) } }));
-  assert.deepEqual([...interceptors.clientRequests.keys()], ['other']);
+  assert.deepEqual([...clientRequests.keys()], ['other']);
 });

@@ -9,11 +9,13 @@ import {
   type Omission,
 } from '../../../../src/api/interceptors/audit.js';
 import { Authorizer } from '../../../../src/api/interceptors/authorize.js';
-import { Interceptors } from '../../../../src/api/interceptors/interceptors.js';
+import { intercept } from '../../../../src/api/interceptors/interceptors.js';
 import { LeaderMonitor } from '../../../../src/api/interceptors/leader-monitor.js';
+import { METHODS } from '../../../../src/rpc/generated/methods.js';
 import type {
   CallContext,
   CallStatus,
+  ServiceTable,
   StreamHandler,
   StreamListener,
   UnaryHandler,
@@ -53,7 +55,7 @@ export function intercepting({
   const logger = recordingLogger(lines);
   const clock = new ManualClock();
   const leaderMonitor = new LeaderMonitor(member.consensus, clock);
-  const interceptors = new Interceptors({
+  const parts = {
     member,
     clock,
     logger,
@@ -62,7 +64,18 @@ export function intercepting({
     authorizer: new Authorizer(member, tokens, true, leaderMonitor, logger),
     leaderMonitor,
     audit: new Audit({ sink, level }, clock, member.auth),
-  });
+  };
+  // Each call sets the handler of its method.
+  const unary = new Map<string, UnaryHandler>();
+  const streams = new Map<string, StreamHandler>();
+  const forwarding = <A extends unknown[], R>(handlers: Map<string, (...args: A) => R>) =>
+    new Map(
+      [...METHODS.keys()].map((path) => [path, (...args: A) => handlers.get(path)?.(...args) as R]),
+    );
+  const { table, clientRequests } = intercept(
+    { unary: forwarding(unary), streams: forwarding(streams) },
+    parts,
+  );
   /** Calls a method. By default its handler replies at once. */
   const call = (
     path: string,
@@ -71,19 +84,14 @@ export function intercepting({
     handler: UnaryHandler = (_request, _context, reply) => reply(null),
   ) =>
     new Promise<CallStatus | null>((resolve) => {
-      const { unary } = interceptors.wrap({
-        unary: new Map([[path, handler]]),
-        streams: new Map(),
-      });
-      unary.get(path)?.(request, context as TestCall, resolve);
+      unary.set(path, handler);
+      table.unary.get(path)?.(request, context as TestCall, resolve);
     });
   const stream = (path: string, context: CallContext, handler: StreamHandler) => {
     const client = new FakeStream();
-    const { streams } = interceptors.wrap({
-      unary: new Map(),
-      streams: new Map([[path, handler]]),
-    });
-    return { client, listener: streams.get(path)?.(client, context) as StreamListener };
+    streams.set(path, handler);
+    return { client, listener: table.streams.get(path)?.(client, context) as StreamListener };
   };
-  return { member, interceptors, entries, omissions, lines, clock, call, stream };
+  const wrap = (handlers: ServiceTable) => intercept(handlers, parts).table;
+  return { member, wrap, clientRequests, entries, omissions, lines, clock, call, stream };
 }

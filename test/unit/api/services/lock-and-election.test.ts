@@ -254,6 +254,14 @@ test('the oldest candidate leads, proclaims values and resigns, and Observe repo
   assert.equal(heard.length, 4);
 });
 
+test('a leader can campaign again after it has proclaimed without its lease', async (t) => {
+  const { call } = await start(t);
+  const { leader } = await call(Campaign, { name, lease: 1n });
+  await call(Proclaim, { leader: { ...leader, lease: 0n } });
+  assert.deepEqual((await call(Campaign, { name, lease: 1n })).leader, leader);
+  assert.equal((await call(Leader, { name })).kv?.lease, 1n);
+});
+
 test('ends a wait for a key when the user loses the permission to read it', async () => {
   const { member } = await watchedMember();
   enableUsers(member.authStore);

@@ -55,7 +55,7 @@ test('words read from right to left, and the segments of a path do not', options
   await page.getByRole('searchbox').fill(value);
   const style = await page
     .getByRole('searchbox')
-    .evaluate((input) => getComputedStyle(input).unicodeBidi);
+    .evaluate((input) => input.ownerDocument.defaultView.getComputedStyle(input).unicodeBidi);
   assert.doesNotMatch(style, /override/);
 });
 

@@ -635,7 +635,7 @@ function inBatches(row: CallRow): CallRow {
       });
       const call = client.call.bind(client);
       client.call = (method, request, options) => {
-        const same = { ...options, onUnknownOutcome: undefined };
+        const same = { ...options, onUnknownOutcome: () => undefined };
         for (let count = method.batched ? 2 : 0; count > 0; count--) {
           call(KVService.Put, { key: 'companion' }, same).catch(() => undefined);
         }
