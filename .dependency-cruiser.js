@@ -1,4 +1,4 @@
-// The rules for imports in src (docs/explanation/architecture.md). They also apply to imports of
+// The rules for imports in src (docs/contributing/architecture.md). They also apply to imports of
 // types.
 
 /** The folders of src, each with those that it may import. */

@@ -9,6 +9,10 @@ import { BASE, HTML, PAGES, ROOT, SITE } from './paths.js';
 
 const LINK = /(?<=\]\()[^):#\s]+(?=[#)])/g;
 
+/** Only CONTRIBUTING.md leads to these pages. The menu and the search leave them out. */
+const FOR_CONTRIBUTORS = /^(docs\/(contributing|decisions)|src|test|bench)\//;
+const NOT_SEARCHED = '---\nsearch: false\n---\n\n';
+
 const run = (program, ...args) => execFileSync(program, args, { cwd: ROOT, encoding: 'utf8' });
 const filesIn = (path) =>
   run('git', 'ls-files', '--cached', '--others', '--exclude-standard', path).trim().split('\n');
@@ -27,8 +31,10 @@ function pageOf(path) {
 
 /** Returns a page as it is, a source file as a listing, and a folder as a list of links. */
 function markdownOf(path) {
-  if (path.endsWith('.md')) return readPage(path);
-  const head = `---\nsearch: false\n---\n\n# ${path}\n\n`;
+  if (path.endsWith('.md')) {
+    return FOR_CONTRIBUTORS.test(path) ? NOT_SEARCHED + readPage(path) : readPage(path);
+  }
+  const head = `${NOT_SEARCHED}# ${path}\n\n`;
   const files = filesIn(path);
   if (files[0] !== path) {
     const link = (file) => `- [${file}](${posix.relative(posix.dirname(path), file)})\n`;

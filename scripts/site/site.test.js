@@ -39,6 +39,12 @@ test('links within the site lead to a file and an anchor that exist', (t) => {
   assert.deepEqual(broken, []);
 });
 
+test('the menu lists only the pages for users, and the entrance for contributors', () => {
+  const page = read('docs/index.html');
+  assert.match(page, /href="[^"]*CONTRIBUTING\.html"/);
+  assert.doesNotMatch(page, /href="[^"]*(contributing|decisions)\//);
+});
+
 const program = process.env.CHROMIUM ?? 'chromium';
 const executablePath = spawnSync('which', [program], { encoding: 'utf8' }).stdout?.trim();
 const skip = !executablePath && `${program} is not installed`;

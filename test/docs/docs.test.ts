@@ -145,8 +145,8 @@ test('src/member/README.md names every file of its folder', () => {
   );
 });
 
-test('docs/explanation/architecture.md describes every folder of src', () => {
-  const text = read(join(root, 'docs/explanation/architecture.md'));
+test('docs/contributing/architecture.md describes every folder of src', () => {
+  const text = read(join(root, 'docs/contributing/architecture.md'));
   const folders = readdirSync(join(root, 'src'), { withFileTypes: true }).filter((entry) =>
     entry.isDirectory(),
   );
@@ -156,10 +156,10 @@ test('docs/explanation/architecture.md describes every folder of src', () => {
   );
 });
 
-test('docs/explanation/architecture.md lists each folder before those that it may import', async () => {
+test('docs/contributing/architecture.md lists each folder before those that it may import', async () => {
   const rules = new URL('../../.dependency-cruiser.js', import.meta.url).href;
   const { MAY_IMPORT } = (await import(rules)) as { MAY_IMPORT: Record<string, string[]> };
-  const text = read(join(root, 'docs/explanation/architecture.md'));
+  const text = read(join(root, 'docs/contributing/architecture.md'));
   const rows = [...text.matchAll(/^\| \[?`src\/(\w+)`/gm)].map(([, folder]) => folder);
   assert.deepEqual(rows.toSorted(), Object.keys(MAY_IMPORT).sort());
   const upward = Object.entries(MAY_IMPORT).flatMap(([folder, imported]) =>
@@ -181,7 +181,7 @@ test('functions, classes and fields that the descriptions of the code name exist
     .map(read)
     .join('\n');
   const words = new Set(code.match(/\w+/g));
-  const pages = ['docs/explanation/architecture.md', 'src/raft/README.md', 'src/member/README.md']
+  const pages = ['docs/contributing/architecture.md', 'src/raft/README.md', 'src/member/README.md']
     .map((page) => read(join(root, page)))
     .join('\n');
   const names = [...pages.matchAll(/`(\w+(?:\.\w+)?)`/g)]

@@ -102,10 +102,7 @@ export default {
       section('How-to guides', 'docs/how-to'),
       section('Reference', 'docs/reference', 'config/index.md'),
       section('Explanation', 'docs/explanation'),
-      section('Decisions', 'docs/decisions'),
-      section('Contributing', 'docs/contributing', 'CONTRIBUTING.md'),
-      section('Design', 'docs/contributing/design'),
-      { items: ['CHANGELOG.md', 'SECURITY.md'].map(item) },
+      { items: ['CHANGELOG.md', 'SECURITY.md', 'CONTRIBUTING.md'].map(item) },
     ],
   },
 };
