@@ -115,7 +115,7 @@ test('in a browser', { skip }, async (t) => {
     await tab.locator('#localsearch-input').fill('backup');
     const first = await tab.locator('a.result').first().getAttribute('href');
     await tab.keyboard.press('Escape');
-    assert.match(first, /how-to\/backup-and-restore/);
+    assert.match(first, /how-to\/backups/);
   });
 
   await t.test('the search finds a section', async () => {

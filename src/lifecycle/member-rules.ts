@@ -152,7 +152,7 @@ function whyReplaced(state: MemberState, repairs: MemberAnswer[], peers: MemberA
   return new MemberError(
     'MEMBER_REPLACED',
     `${cause}. It can rejoin only as a new member with an ` +
-      'empty data directory; see docs/how-to/runbooks.md, "When the majority is lost"',
+      'empty data directory; see docs/how-to/restore.md, "When the majority is lost"',
   );
 }
 

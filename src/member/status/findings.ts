@@ -31,7 +31,7 @@ const FINDINGS = {
     'cluster',
     'start the missing voters, or fix the network. If those voters have lost their data, run ' +
       '`raftkv repair` on a remaining member. A repair can lose the latest writes: ' +
-      'see docs/how-to/runbooks.md, "When the majority is lost"',
+      'see docs/how-to/restore.md, "When the majority is lost"',
   ],
 
   // The finding for an alarm has the alarm's name as its code.

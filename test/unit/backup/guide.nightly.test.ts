@@ -1,4 +1,4 @@
-// Runs the commands of docs/how-to/backup-and-restore.md on the cluster that systemd.md and
+// Runs the commands of docs/how-to/backups.md and restore.md on the cluster that systemd.md and
 // users.md build: three hosts with TLS, and users without passwords. The commands are read from the
 // pages. The test takes the place of systemd, and gives each host a folder for its absolute paths.
 // The tests change one cluster, one after the other.
@@ -18,7 +18,9 @@ import { Running } from '../cli/processes.js';
 import { executable, isBuilt } from '../cli/raftkv.js';
 
 const skip = isBuilt ? missing('age', 'age-keygen') || enterSandbox() : 'needs npm run build';
-const GUIDE = 'docs/how-to/backup-and-restore.md';
+const BACKUPS = 'docs/how-to/backups.md';
+const RESTORE = 'docs/how-to/restore.md';
+const MEMBERS = 'docs/how-to/members.md';
 const SYSTEMD = 'docs/how-to/systemd.md';
 const USERS = 'docs/how-to/users.md';
 const SERVER = 'raftkv server --config-file raftkv.yaml';
@@ -68,8 +70,8 @@ describe('the backup guide, on a secured cluster', { skip }, () => {
   const members: Running[] = [];
   const takenBlocks: string[] = [];
 
-  function recipe(heading: string, blocks: number): string[] {
-    const commands = documentedCommands(GUIDE, heading);
+  function recipe(page: string, heading: string, blocks: number): string[] {
+    const commands = documentedCommands(page, heading);
     assert.equal(commands.length, blocks, `the blocks in "${heading}"`);
     takenBlocks.push(...commands);
     return commands;
@@ -136,7 +138,7 @@ describe('the backup guide, on a secured cluster', { skip }, () => {
   });
 
   test('encrypt backups', async () => {
-    const [createKey = '', server] = recipe('Encrypt backups', 1).join('').split('\n');
+    const [createKey = '', server] = recipe(BACKUPS, 'Encrypt backups', 1).join('').split('\n');
     await host(0).sh(`${createKey}
       for to in h2/etc/raftkv h3/etc/raftkv admin; do cp /etc/raftkv/backup.key ../$to; done`);
     await stopAll();
@@ -146,17 +148,17 @@ describe('the backup guide, on a secured cluster', { skip }, () => {
     const backups = () => hosts.flatMap(({ folder }) => readdirSync(join(folder, 'backups')));
     await until('there is a backup', () => backups().some((name) => name.endsWith('.db.age')));
     await admin.sh('set -- ../h?/backups/*.db.age; cp "$1" NAME.db.age');
-    await admin.sh(/`(age -d .*)`/.exec(readProjectFile(GUIDE))?.[1] ?? assert.fail());
+    await admin.sh(/`(age -d .*)`/.exec(readProjectFile(BACKUPS))?.[1] ?? assert.fail());
     await admin.sh('raftkv snapshot status backup.db; rm backup.db');
   });
 
   test('save a backup now', async () => {
     await asApp('put app/saved saved');
-    await asRoot(recipe('Save a backup now', 1).join(''));
+    await asRoot(recipe(BACKUPS, 'Save a backup now', 1).join(''));
   });
 
   test('rehearse a restore', async () => {
-    const [startCopy = '', check = ''] = recipe('Rehearse a restore', 2);
+    const [startCopy = '', check = ''] = recipe(BACKUPS, 'Rehearse a restore', 2);
     const backups = { 'backup.db': 2, 'NAME.db.age --backup-key-file backup.key': 1 };
     for (const [backup, keys] of Object.entries(backups)) {
       const copy = admin.start(`${AS_ROOT}\n${startCopy.replace('backup.db', backup)}`);
@@ -170,8 +172,12 @@ describe('the backup guide, on a secured cluster', { skip }, () => {
     }
   });
 
-  test('recover one prefix', async () => {
-    const [find = '', fromHistory = '', fromBackup = ''] = recipe('Recover one prefix', 3);
+  test('recover deleted keys', async () => {
+    const [find = '', fromHistory = '', fromBackup = ''] = recipe(
+      RESTORE,
+      'Recover deleted keys',
+      3,
+    );
     await asApp('del --prefix app/');
     await asApp('put app/greeting newer');
     const [, revision = ''] = /revision (\d+) deleted 2 keys/.exec(await asRoot(find)) ?? [];
@@ -185,7 +191,8 @@ describe('the backup guide, on a secured cluster', { skip }, () => {
 
   test('a restore into the running cluster announces a small jump of the revision', async () => {
     await asApp('put app/greeting mistake');
-    const output = await asRoot('echo yes | raftkv snapshot restore backup.db --save-to undo.db');
+    const restore = recipe(RESTORE, 'Go back to a backup', 1).join('').trim();
+    const output = await asRoot(`echo yes | ${restore} --save-to undo.db`);
     assert.match(output, /revision jumps to about 100\b.*Restored .* at revision 100\./s);
     await assertRestored(['hello', 'saved']);
   });
@@ -201,13 +208,15 @@ describe('the backup guide, on a secured cluster', { skip }, () => {
   test('restore a backup', async () => {
     await loseAllData();
     await host(0).sh('cp ../admin/undo.db /backups/backup.db');
-    const server = `${recipe('Restore a backup', 1).join('').trim()} ${WITH_KEY}`;
+    const [command = ''] = recipe(RESTORE, 'When all members are lost', 1);
+    const server = `${command.trim()} ${WITH_KEY}`;
     await Promise.all([start(host(0), server), start(host(1)), start(host(2))]);
     await assertRestored(['mistake', 'saved']);
   });
 
   test('restore by hand', async () => {
-    const [withInitialCluster = '', withJoin = ''] = recipe('Restore by hand', 2);
+    const [withJoin = ''] = recipe(RESTORE, 'Restore by hand', 1);
+    const [withInitialCluster = ''] = documentedCommands(MEMBERS, 'Restore a backup');
     // This cluster uses --join. backup.slow.test.ts starts members from such directories.
     await admin.sh(withInitialCluster);
     await loseAllData();
@@ -217,7 +226,8 @@ describe('the backup guide, on a secured cluster', { skip }, () => {
     await assertRestored(['hello', 'saved']);
   });
 
-  test('the page has no other commands', () => {
-    assert.equal(takenBlocks.length, readProjectFile(GUIDE).match(/```(console|sh)\n/g)?.length);
+  test('the pages have no other commands', () => {
+    const pages = readProjectFile(BACKUPS) + readProjectFile(RESTORE);
+    assert.equal(takenBlocks.length, pages.match(/```(console|sh)\n/g)?.length);
   });
 });
