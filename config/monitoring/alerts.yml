@@ -8,7 +8,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: '{{ $labels.instance }} has no leader'
-          runbook: docs/reference/alerts.md#raftkvnoleader
+          runbook: docs/how-to/runbooks.md#there-is-no-leader
 
       - alert: RaftkvMemberDown
         expr: up{job="raftkv"} == 0
@@ -33,7 +33,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: 'discovery shows a second cluster to {{ $labels.instance }}'
-          runbook: docs/reference/alerts.md#raftkvsecondcluster
+          runbook: docs/how-to/self-managed.md#a-second-cluster
 
       # Covers every finding that has no rule of its own.
       - alert: RaftkvFinding
@@ -65,7 +65,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.instance }} has seen frequent leader changes'
-          runbook: docs/reference/alerts.md#raftkvleaderchanges
+          runbook: docs/how-to/runbooks.md#the-leader-changes-often
 
       - alert: RaftkvProposalsFail
         expr: rate(etcd_server_proposals_failed_total{job="raftkv"}[15m]) > 0.05
@@ -105,7 +105,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: 'member {{ $labels.server_id }} has the alarm NOSPACE; the cluster rejects puts'
-          runbook: docs/reference/alerts.md#raftkvnospacealarm
+          runbook: docs/how-to/runbooks.md#writes-fail-for-lack-of-space
 
       - alert: RaftkvCorruptAlarm
         expr: |-
@@ -115,7 +115,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: 'member {{ $labels.server_id }} has the alarm CORRUPT; the cluster rejects writes'
-          runbook: docs/reference/alerts.md#raftkvcorruptalarm
+          runbook: docs/how-to/runbooks.md#members-that-differ
 
       - alert: RaftkvDivergedAlarm
         expr: |-
@@ -125,14 +125,14 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: 'the cluster has lost writes that member {{ $labels.server_id }} had acknowledged'
-          runbook: docs/reference/alerts.md#raftkvdivergedalarm
+          runbook: docs/how-to/runbooks.md#logs-that-have-diverged
 
       - alert: RaftkvDataDamaged
         expr: raftkv_data_damaged{job="raftkv"} == 1
         labels: { severity: critical }
         annotations:
           summary: 'the key space of {{ $labels.instance }} is damaged'
-          runbook: docs/reference/alerts.md#raftkvdatadamaged
+          runbook: docs/how-to/runbooks.md#damaged-data
 
       - alert: RaftkvQuotaAlmostFull
         expr: |-
@@ -142,7 +142,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its quota'
-          runbook: docs/reference/alerts.md#raftkvquotaalmostfull
+          runbook: docs/how-to/runbooks.md#writes-fail-for-lack-of-space
 
       - alert: RaftkvMemoryAlmostFull
         expr: |-
@@ -152,14 +152,14 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'the keys of {{ $labels.instance }} use {{ $value | humanizePercentage }} of their memory'
-          runbook: docs/reference/alerts.md#raftkvmemoryalmostfull
+          runbook: docs/how-to/runbooks.md#writes-fail-for-lack-of-space
 
       - alert: RaftkvDiskLow
         expr: raftkv_disk_low{job="raftkv"} == 1
         labels: { severity: critical }
         annotations:
           summary: 'the disk of {{ $labels.instance }} is almost full; the member will stop'
-          runbook: docs/reference/alerts.md#raftkvdisklow
+          runbook: docs/how-to/runbooks.md#disk-full
 
       - alert: RaftkvRestored
         expr: max by (job, namespace) (raftkv_automatic_restore_timestamp_seconds{job="raftkv"}) > 0
@@ -176,7 +176,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: 'cluster {{ $labels.cluster_id }} has no recent backup'
-          runbook: docs/reference/alerts.md#raftkvbackupold
+          runbook: docs/how-to/runbooks.md#backups-fail
 
       - alert: RaftkvBackupsFail
         expr: increase(raftkv_backups_failed_total{job="raftkv"}[5m]) > 0
@@ -184,7 +184,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'backups fail on {{ $labels.instance }}'
-          runbook: docs/reference/alerts.md#raftkvbackupsfail
+          runbook: docs/how-to/runbooks.md#backups-fail
 
       - alert: RaftkvCertificateExpiresSoon
         expr: raftkv_certificate_expiry_timestamp_seconds{job="raftkv"} - time() < 14 * 86400

@@ -137,15 +137,20 @@ test('docs/reference/metrics-and-logs.md lists the metrics of raftkv, and no oth
   assert.deepEqual([...listed].sort(), [...served].sort());
 });
 
-test('each alert names its own section in the reference, which has no others', () => {
-  const page = 'docs/reference/alerts.md';
-  assert.deepEqual(
-    readFileSync(page, 'utf8').match(/(?<=^## ).*/gm),
-    RULES.map(({ alert }) => alert),
-  );
+test('each alert names a runbook, or its own section in the reference, which has no others', () => {
+  const reference = 'docs/reference/alerts.md';
+  const headingsOf = (page: string) => readFileSync(page, 'utf8').match(/(?<=^## ).*/gm) ?? [];
+  const anchorOf = (heading: string) => heading.toLowerCase().replaceAll(' ', '-');
+  const inReference: string[] = [];
   for (const { alert, annotations } of RULES) {
-    assert.equal(annotations.runbook, `${page}#${alert.toLowerCase()}`);
+    const [page = '', anchor = ''] = annotations.runbook.split('#');
+    assert.ok(headingsOf(page).map(anchorOf).includes(anchor), annotations.runbook);
+    if (page === reference) {
+      assert.equal(anchor, anchorOf(alert));
+      inReference.push(alert);
+    }
   }
+  assert.deepEqual(headingsOf(reference), inReference);
 });
 
 interface Composition {
