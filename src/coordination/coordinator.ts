@@ -245,6 +245,9 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
    *   `timeoutMs`
    * @example
    * ```ts
+   * const settings = await coordinator.mirror('app/');
+   * console.log(settings.get('app/color')); // The keys include the prefix.
+   *
    * const flags = await coordinator.namespace('flags/', { codec: json<boolean>() }).mirror('');
    * if (flags.get('new-checkout')) showNewCheckout();
    * ```

@@ -56,7 +56,8 @@ export function logIgnoredOptions(config: ServerConfig, member: Member, logger: 
 
 /**
  * Warns if `--initial-cluster` names members that this cluster has never had. The option is often
- * out of date, so a match of the name or the URLs suffices, and each removal excuses one member.
+ * out of date, so a member counts as known if its name or its URLs match. The cluster keeps only
+ * the IDs of removed members, so there is a warning only if more are unknown than were removed.
  */
 export function warnOfUnknownMembers(config: ServerConfig, member: Member, logger: Logger): void {
   const given = config.initialCluster;

@@ -24,7 +24,10 @@ const IDLE_FACTOR = 4;
 const MAX_PAUSE_MS = 4_000;
 /** A value is stale if the read that would confirm it takes longer than this. */
 const SLOW_MS = 4_000;
-/** The same for a value that is already old, because its source has rested. */
+/**
+ * Replaces `SLOW_MS` if the value is already old when the read begins, for example because the tab
+ * was in the background.
+ */
 const SLOW_AFTER_REST_MS = 500;
 
 /** Whether the tab is in the background. */
