@@ -42,7 +42,7 @@ test('status, doctor and the metrics describe a self-managed cluster', options, 
 
   for (const voter of others) await voter.kill();
   await shows(/without a leader: 1 of 3 members.*raftkv repair/s);
-  await shows(/^error +cluster +cluster without a leader.*\/runbooks\.md/m, 'doctor');
+  await shows(/^error +cluster +cluster without a leader.*\/restore\.md/m, 'doctor');
 });
 
 for (const [bootstrap, remedy, otherRemedy] of [
