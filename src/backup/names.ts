@@ -149,7 +149,7 @@ export function scheduledAmong<T extends { readonly name: string }>(files: reado
  * Returns the backups in one store that a restore must consider.
  *
  * - A backup with a standard name is always included.
- * - A file with any other name does not show how new its data are. It is left out if it was stored
+ * - A file with any other name does not show how new its data is. It is left out if it was stored
  *   before the newest backup with a standard name. Otherwise it is included, and an operator may
  *   have to choose between the backups.
  * - A safety backup is never included, because it contains data that an operator has discarded,

@@ -17,8 +17,8 @@ const { path, request, response } = BatchService.Execute;
 
 /**
  * Sends writes and transactions as batches (proto/batch.proto). Until a connection has answered an
- * empty batch, they go alone, because a proxy can fail an unknown path in a way that would leave the
- * outcome of a write unknown.
+ * empty batch, they go alone, because a proxy can fail an unknown path in a way that would leave
+ * the outcome of a write unknown.
  */
 export class Batches extends SharedCalls {
   /** The connection that has answered a probe, or null. */
@@ -72,8 +72,8 @@ export class Batches extends SharedCalls {
       this.adapt(bytes.length / calls.length);
       for (const [index, one] of calls.entries()) this.#settle(one, responses[index]!);
     } catch (thrown) {
-      if (thrown instanceof ChannelError && isRefusedPath(thrown)) {
-        // A proxy has chosen another member than for the probe.
+      if (thrown instanceof ChannelError && isRefusedWhole(thrown)) {
+        // A proxy has chosen another member than for the probe, or finds the batch too large.
         this.#goAlone();
         this.sendAlone(calls);
       } else {
@@ -95,7 +95,9 @@ export class Batches extends SharedCalls {
 }
 
 /** Whether the batch was refused as a whole, so that nothing was applied, but not for overload. */
-function isRefusedPath(thrown: ChannelError): boolean {
+function isRefusedWhole(thrown: ChannelError): boolean {
+  // A proxy limits the size of bodies, and a member never executes a part of a message.
+  if (/HTTP status (code )?413$/.test(thrown.message)) return true;
   const { retryable, maybeApplied } = toClientError(thrown, '', true);
   return !retryable && !maybeApplied;
 }
@@ -117,6 +119,6 @@ export function isUnbounded(
 ): boolean {
   const { rangeEnd, limit, success, failure } = message;
   const hasUnbounded = (operations: typeof success) =>
-    operations?.some(({ request: inner }) => isUnbounded((inner?.value ?? {}) as typeof message));
+    operations?.some(({ request: inner }) => isUnbounded(inner?.value ?? {}));
   return Boolean((rangeEnd && !limit) || hasUnbounded(success) || hasUnbounded(failure));
 }

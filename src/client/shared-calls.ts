@@ -82,7 +82,8 @@ export abstract class SharedCalls {
 
   #enqueue(shared: SharedCall): void {
     const { requireLeader, isMovable, token } = shared.call;
-    const name = `${shared.request.kind} ${this.classOf(shared)} ${requireLeader} ${isMovable} ${token}`;
+    const { kind } = shared.request;
+    const name = `${kind} ${this.classOf(shared)} ${requireLeader} ${isMovable} ${token}`;
     if (this.#groups.size === 0) this.clock.defer(() => this.#flush());
     const group = this.#groups.get(name);
     if (group) group.push(shared);

@@ -6,9 +6,9 @@ import { ConfigError } from './errors.js';
 const SHELL_SYNTAX = /["`]|^['~\s]|['\s]$|\s#|\$[\w{(]|%[a-z_]{3,}%|\p{Cc}/iu;
 
 /**
- * Refuses a path that has something that a shell would have removed or expanded. Such a path results
- * if it reaches raftkv without a shell, as from `docker run --env-file`. A member would start empty
- * in a new directory. The part of the path that exists is always accepted.
+ * Refuses a path that has something that a shell would have removed or expanded. Such a path
+ * results if it reaches raftkv without a shell, as from `docker run --env-file`. A member would
+ * start empty in a new directory. The part of the path that exists is always accepted.
  *
  * @param option the name of the option, for the error message
  * @returns `path`

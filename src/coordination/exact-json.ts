@@ -1,5 +1,6 @@
 import { isDate, isNativeError, isUint8Array } from 'node:util/types';
 import { isObject } from '../lib/options.js';
+import { toDate } from '../lib/this-process.js';
 import { atPath, ValueProblem } from './value-problem.js';
 
 /* `JSON.stringify` and `JSON.parse` change some values silently. These functions refuse them. */
@@ -127,7 +128,7 @@ export function assertNothingLost(stored: unknown, output: unknown, path: string
         name,
       ]);
     }
-  } else if (String(stored) !== String(kept) && !isSameTime(stored, output)) {
+  } else if (String(stored) !== String(kept as string) && !isSameTime(stored, output)) {
     const problem =
       'the schema changes this value, so the update would overwrite it; ' +
       'let the schema accept it as it is, or replace the value with put';
@@ -138,7 +139,7 @@ export function assertNothingLost(stored: unknown, output: unknown, path: string
 /** A Date has no digits beyond milliseconds. */
 function isSameTime(stored: unknown, output: unknown): boolean {
   if (!isDate(output) || /\.\d{3}0*[1-9]/.test(String(stored))) return false;
-  return new Date(stored as string).getTime() === output.getTime();
+  return toDate(stored as string).getTime() === output.getTime();
 }
 
 /**

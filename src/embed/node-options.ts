@@ -110,8 +110,8 @@ export interface NodeOptions {
    * With `cluster`, set this to the name of your application instead of setting `dataDir`, if the
    * data may be lost when all replicas stop, as with locks and caches. The member then leaves the
    * cluster when its last node is closed. Its data is in the system's temporary directory, which
-   * must survive a crash, and is deleted after the member has left. A replica finds its data by this
-   * name, so keep it the same in all releases, and different from other applications.
+   * must survive a crash, and is deleted after the member has left. A replica finds its data by
+   * this name, so keep it the same in all releases, and different from other applications.
    */
   readonly temporary?: string | false | undefined;
   /** The peer URLs of all members, by name. Default: only this member. */

@@ -8,7 +8,12 @@ import { ReceiveLimit } from '../rpc/receive-limit.js';
 import { Status } from '../rpc/status.js';
 import { OutputPool } from './output.js';
 import { ServerConnection } from './server-connection.js';
-import { type GrpcServerOptions, MAX_CONCURRENT_STREAMS, type MeteredHandler, type ServerContext } from './server-options.js';
+import {
+  type GrpcServerOptions,
+  MAX_CONCURRENT_STREAMS,
+  type MeteredHandler,
+  type ServerContext,
+} from './server-options.js';
 
 /**
  * How long a client may be silent before it is pinged, and how long it may take to answer. These

@@ -69,7 +69,7 @@ export function isMultiGet({ compare, success, failure }: TxnRequest): boolean {
 /**
  * Whether all operations of a read-only transaction are serializable. If so, any member can answer
  * from its own data. Unlike in etcd, a transaction that has only comparisons is linearizable,
- * because nothing in such a request says that stale data are acceptable.
+ * because nothing in such a request says that stale data is acceptable.
  */
 export function isSerializableTxn({ compare, success, failure }: TxnRequest): boolean {
   if (success.length + failure.length === 0) return compare.length === 0;

@@ -72,7 +72,7 @@ export function enforceHeadersTimeout(server: HttpServer): void {
   server.emit('listening');
 }
 
-/** Calls `listener` once the response has ended and all its data have been passed to the socket. */
+/** Calls `listener` once the response has ended and all its data has been passed to the socket. */
 export function onResponseEnded(response: ServerResponse, listener: () => void): void {
   response.once('prefinish', () => process.nextTick(listener));
 }

@@ -2,7 +2,9 @@ import { type ErrorCode, LineCounter, parseDocument } from 'yaml';
 
 /** White space that YAML does not treat as such, and other characters that editors do not show. */
 const INVISIBLE = /(?!\r?$| )[\s\p{C}]/u;
-/** The end of a parser's message: advice for programmers, or text of the file that may be secret. */
+/**
+ * The end of a parser's message: advice for programmers, or text of the file that may be secret.
+ */
 const APPENDIX = /(?<=\w)(: |; please).*/s;
 /** The causes for which the parser's message has text of the file in another place. */
 const CAUSES: Partial<Record<ErrorCode, string>> = {
@@ -11,8 +13,8 @@ const CAUSES: Partial<Record<ErrorCode, string>> = {
 };
 
 /**
- * Parses YAML or JSON. All scalars are strings, so a value such as 0123 stays as written. The caller
- * must look for repeated keys, because the parser's check takes quadratic time.
+ * Parses YAML or JSON. All scalars are strings, so a value such as 0123 stays as written. The
+ * caller must look for repeated keys, because the parser's check takes quadratic time.
  *
  * @param name the name of the file, for messages
  */

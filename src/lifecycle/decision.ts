@@ -185,7 +185,7 @@ export interface Stay {
 }
 
 /**
- * A replica whose member cannot start, because its data are damaged or superseded. Data are
+ * A replica whose member cannot start, because its data is damaged or superseded. Data is
  * superseded if the cluster knows a later run (incarnation) of the member than the data directory
  * has recorded.
  */
@@ -204,7 +204,7 @@ export type UnusableDecision =
 
 /**
  * The error with which a member stops when it abandons a cluster whose voters are gone. Such a
- * member has nothing to lose, so its data are deleted.
+ * member has nothing to lose, so its data is deleted.
  */
 export class AbandonedClusterError extends MemberError {}
 

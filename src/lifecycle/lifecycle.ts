@@ -40,7 +40,7 @@ type State<Served = never> =
   /** Runs a member. When the member ends, `stateAfter` chooses the next state. */
   | { readonly name: 'running' }
   /**
-   * The member's data are damaged or superseded. The process keeps the data until the cluster no
+   * The member's data is damaged or superseded. The process keeps the data until the cluster no
    * longer needs them.
    */
   | { readonly name: 'unusable'; readonly error: Error }
@@ -49,7 +49,7 @@ type State<Served = never> =
   | { readonly name: 'failed'; readonly error: unknown };
 
 const REPAIR_CANCELLED =
-  'cancelled the repair, because the process is stopping; the data are unchanged. ' +
+  'cancelled the repair, because the process is stopping; the data is unchanged. ' +
   'Start the member, and run `raftkv repair` again';
 
 export interface Failure {
@@ -307,7 +307,7 @@ export class Lifecycle<Served> {
     // `leavesOnStop` is set: it is removed from the cluster, and ends as soon as it applies that
     // removal.
     if (signal.aborted) return;
-    // Forget the peers' URLs if the member stopped because its data have been superseded. This
+    // Forget the peers' URLs if the member stopped because its data has been superseded. This
     // replica might then be a clone of another replica, and a clone is allowed to join the
     // original's cluster only if the clone's own discovery finds that cluster.
     this.#formerPeerUrls = isSupersededError(error) ? [] : monitor.addresses.confirmedUrls;

@@ -311,20 +311,20 @@ export function decideForUnusableData(
     return !hasRepaired(marker) || lineage.includes(marker.clusterId);
   };
   // Also consider answers from processes with the same ID as this replica, because the leader may
-  // be the member from which this replica's data were copied.
+  // be the member from which this replica's data was copied.
   const members = [...answers, ...withOwnId].filter(hasCluster).filter(isOwnCluster);
   // A follower may name a leader that has just failed, so the leader itself must answer.
   if (members.some(({ id, leaderId }) => id === leaderId)) return { kind: 'setAside' };
 
   const isDamaged = !isSupersededError(error);
   // Allow one address without an answer (a gap). That address may be this replica's own, because
-  // this replica answers no surveys while its data are unusable.
+  // this replica answers no surveys while its data is unusable.
   const isAlone = answers.length === 0 && gaps.length <= 1;
   const wantsOneVoter = policy.kind === 'selfManaged' && policy.voters === 1;
   const isCopy = error instanceof MemberError && error.code === 'MEMBER_DATA_COPIED';
   if (!isCopy && isAlone && wantsOneVoter) return { kind: 'fail' };
   const problem = isDamaged ? 'are damaged' : 'are superseded';
-  const kept = 'the data are kept until the replicas in --join have a leader';
+  const kept = 'the data is kept until the replicas in --join have a leader';
   return {
     ...wait(
       `the data of this member ${problem} (${error.message}); ${kept}. ` +

@@ -54,7 +54,7 @@ export interface RepairParts {
  * completes a repair that was interrupted. `--force-new-cluster` takes effect only once. To use the
  * flag again, the operator must first start the process without it.
  *
- * @throws MemberError MEMBER_CANNOT_REPAIR, or DamageError. In both cases the data are unchanged
+ * @throws MemberError MEMBER_CANNOT_REPAIR, or DamageError. In both cases the data is unchanged
  */
 export async function repairIfDue(
   trigger: RepairTrigger | null,
@@ -187,7 +187,7 @@ async function keepOnlyMember(
   await raftStore.compact({ index: kv.appliedIndex, term: kv.appliedTerm, configuration });
   await raftStore.saveKnownMembers(members.filter(({ id }) => id === memberId));
   await raftStore.saveTimeline({ ...kv.timeline, id: timelineId });
-  // Clear `isRefused`. The old cluster may have refused these data as outdated, but they are the
+  // Clear `isRefused`. The old cluster may have refused this data as outdated, but it is the
   // only data that the new cluster has.
   await raftStore.saveIncarnations({
     published: raftStore.incarnations.published + SKIPPED_INCARNATIONS,

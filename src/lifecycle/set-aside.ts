@@ -19,7 +19,7 @@ const REDUNDANT_FILE = `${SET_ASIDE}/redundant`;
  */
 export interface DataFolders extends Pick<Disk, 'writeFile' | 'exists'> {
   /**
-   * Returns the marker of the member whose data are in `folder`, or null if the folder has no data
+   * Returns the marker of the member whose data is in `folder`, or null if the folder has no data
    * or the marker cannot be read.
    */
   readMarker(folder: 'current' | 'setAside'): Promise<MemberMarker | null>;

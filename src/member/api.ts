@@ -136,7 +136,7 @@ export interface MemberApi {
    */
   readonly isAwaitingVote: boolean;
   /**
-   * Calls `listener` each time the data have been replaced by restoring a backup into the running
+   * Calls `listener` each time the data has been replaced by restoring a backup into the running
    * cluster.
    */
   onRestored(listener: () => void): void;

@@ -16,7 +16,7 @@ export function requireUpToDate(used: number, understood = COMMAND_VERSION): voi
     'MEMBER_OUTDATED',
     `the cluster uses commands of version ${used}, ` +
       `but this build understands them only up to version ${understood}: ` +
-      'start this member with the same raftkv version as the other members. Its data are intact',
+      'start this member with the same raftkv version as the other members. Its data is intact',
   );
 }
 
@@ -30,7 +30,7 @@ export function requireSupported(used: number, understood?: number): void {
   requireUpToDate(used, understood);
   if (used >= FIRST_COMMAND_VERSION) return;
   throw new NewerFormatError(
-    `the data have command version ${used}, but this build reads only version ` +
+    `the data has command version ${used}, but this build reads only version ` +
       `${FIRST_COMMAND_VERSION} and later. Nothing was changed; start the version that wrote ` +
       'the data, or restore a backup',
   );

@@ -59,10 +59,11 @@ export function localContext(
   options: MemberOptions,
   {
     clock,
+    wallClock = () => clock.now(),
     random,
     logger,
     peerClient,
-  }: Pick<Environment, 'clock' | 'random' | 'logger' | 'peerClient'>,
+  }: Pick<Environment, 'clock' | 'wallClock' | 'random' | 'logger' | 'peerClient'>,
 ) {
   const timing = {
     clock,
@@ -81,6 +82,7 @@ export function localContext(
     tuning,
     ...timing,
     admission: new Admission({ ...timing, refusal: OVERLOADED, timeout }),
+    wallClock,
     random,
     logger,
     peerClient: peerClient ?? null,

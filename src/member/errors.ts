@@ -82,7 +82,7 @@ export type MemberErrorCode =
   | 'MEMBER_OUTDATED'
   /** The cluster that the member tries to join has an unexpected id, or does not respond. */
   | 'MEMBER_CANNOT_JOIN'
-  /** `--force-new-cluster` was refused. The member does not start, and its data are unchanged. */
+  /** `--force-new-cluster` was refused. The member does not start, and its data is unchanged. */
   | 'MEMBER_CANNOT_REPAIR'
   /** The cluster was repaired with the data of another member, so this member stops. */
   | 'MEMBER_REPLACED'

@@ -188,7 +188,7 @@ export class KeySpace {
   /**
    * Opens a backup of the flushed data.
    *
-   * @param recordBytes the size of these data, see KvStateMachine.bytes
+   * @param recordBytes the size of this data, see KvStateMachine.bytes
    */
   openBackup(recordBytes: number, clusterId: bigint): Chunks {
     const view = this.#view();
@@ -196,7 +196,7 @@ export class KeySpace {
     return this.#stream(view, chunks, backupExpired, unavailable);
   }
 
-  /** Like `withStore`, but rejects with MEMBER_DATA_UNAVAILABLE if the data are replaced. */
+  /** Like `withStore`, but rejects with MEMBER_DATA_UNAVAILABLE if the data is replaced. */
   async read<T>(read: (store: KvStoreOnDisk) => Promise<T>): Promise<T> {
     const outcome = await this.withStore(async (store) => ({ result: await read(store) }));
     if (outcome === null) throw unavailable();

@@ -40,7 +40,7 @@ export interface OpenOptions extends Pick<KvStateMachineOptions, 'requireMemory'
 }
 
 /**
- * Opens the data of a member, or creates them in an empty data directory. Rejects if the data are
+ * Opens the data of a member, or creates it in an empty data directory. Rejects if the data is
  * damaged, with one exception: if only the key space is damaged and there are other voters, the
  * call succeeds, because a snapshot from the leader can replace the key space.
  */

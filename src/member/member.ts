@@ -36,7 +36,7 @@ export interface MemberPorts extends Environment {
    */
   readonly requireMemory?: (bytes: number) => void;
   /**
-   * Called after the data were loaded, before the member participates in the cluster. If it
+   * Called after the data was loaded, before the member participates in the cluster. If it
    * rejects, the member does not start.
    */
   readonly beforeStart?: (member: Member) => Promise<void>;
@@ -140,7 +140,7 @@ export class Member implements MemberApi {
 
   /**
    * Opens the data directory, creates the member's data if the directory is empty, and starts the
-   * member. Rejects if the data are damaged beyond repair.
+   * member. Rejects if the data is damaged beyond repair.
    */
   static async start(options: MemberOptions, ports: MemberPorts): Promise<Member> {
     const disk = await openMemberDisk(options, ports.disk, { ...ports, tuning: options.tuning });

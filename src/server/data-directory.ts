@@ -43,7 +43,7 @@ export async function identityAtStart(
 }
 
 /**
- * Checks the data directory before anything is created. For a replica, damaged data do not fail
+ * Checks the data directory before anything is created. For a replica, damaged data does not fail
  * this check, because a replica handles the damage itself when it starts.
  * @throws the errors of identityAtStart
  */

@@ -25,7 +25,7 @@ const NO_ADDRESS =
 export class PeerNetwork implements Network {
   /**
    * The TLS settings for peers. This field starts as null if the options do not require TLS. It is
-   * then set later if the member's stored data show that its peers use TLS.
+   * then set later if the member's stored data shows that its peers use TLS.
    */
   tls: Setup['peerTls'];
   readonly #ask;

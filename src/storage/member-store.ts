@@ -93,8 +93,8 @@ export interface NewMember {
   readonly snapshot: SnapshotMarker;
   readonly knownMembers: readonly KnownMember[];
   /**
-   * Whether the data come from a backup. If so, the directory is marked as `restoring` until all
-   * data are written. After a crash, this mark keeps any member from starting in the directory
+   * Whether the data comes from a backup. If so, the directory is marked as `restoring` until all
+   * data is written. After a crash, this mark keeps any member from starting in the directory
    * until the restore has been repeated.
    */
   readonly isRestored?: boolean;

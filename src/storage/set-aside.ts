@@ -9,7 +9,7 @@ import { CHECKPOINT_FILE } from './raft-records.js';
 
 /*
  * This module empties a data directory for a new member. The directory cannot be renamed, because
- * it may be a mount point. Instead, the data are moved to a subfolder, which can then itself be
+ * it may be a mount point. Instead, the data is moved to a subfolder, which can then itself be
  * used as a data directory. The subfolder's name has the suffix PARTIAL until everything has been
  * moved. After a crash, `finishSettingAside` completes the move.
  */
@@ -24,7 +24,7 @@ interface Directories {
 /**
  * Moves the member's data to the folder SET_ASIDE, so that a new member can use the directory.
  *
- * @param isKept if false, the data are deleted instead of kept
+ * @param isKept if false, the data is deleted instead of kept
  * @throws DirectoryLockedError
  */
 export function setAside(directories: Directories, isKept: boolean): Promise<void> {

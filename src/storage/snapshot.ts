@@ -9,7 +9,7 @@ import { KvStoreOnDisk, type KvView, TABLES } from './kv-store.js';
  * Encodes a key space as the SnapshotChunk messages that a leader sends. Each message has a
  * checksum.
  *
- * @throws DamageError if the data are damaged. The error is always thrown before the last chunk is
+ * @throws DamageError if the data is damaged. The error is always thrown before the last chunk is
  *   yielded.
  */
 export async function* snapshotChunks(view: KvView): AsyncGenerator<Buffer, undefined> {

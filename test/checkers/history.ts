@@ -52,8 +52,8 @@ export interface Intervention {
   /** For a restore: leases that existed before it, in hexadecimal. */
   readonly leases?: readonly string[];
   /**
-   * Set if the object's stored state was replaced: the value of a counter, or 1 if the key of `once`
-   * says that the work is done. Otherwise 0.
+   * Set if the object's stored state was replaced: the value of a counter, or 1 if the key of
+   * `once` says that the work is done. Otherwise 0.
    */
   readonly value?: number | undefined;
 }

@@ -17,7 +17,7 @@ export type ConsoleMode = 'on' | 'read-only' | 'off';
 const HEADER = 'raftkv-console';
 
 /**
- * Tells the console which timeline the data belong to. Two clusters can have the same ID and the
+ * Tells the console which timeline the data belongs to. Two clusters can have the same ID and the
  * same revision, so the body of a response does not show that one has replaced the other.
  */
 export const TIMELINE_HEADER = 'raftkv-timeline';

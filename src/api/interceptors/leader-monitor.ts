@@ -101,8 +101,8 @@ export class LeaderMonitor {
 }
 
 /**
- * Refuses a unary call that requires a leader while there is none. A login of etcd's Go client, which
- * sends its API version, waits through an election. Our client tries another member instead.
+ * Refuses a unary call that requires a leader while there is none. A login of etcd's Go client,
+ * which sends its API version, waits through an election. Our client tries another member instead.
  */
 export function checkLeader(member: MemberApi): Check {
   return ({ name }, call) => {

@@ -31,7 +31,7 @@ export interface InterceptorParts extends SlowRequestsParts {
 /** The listener for a rejected stream. */
 const IGNORES_ALL: StreamListener = { onMessage() {}, onEnd() {}, onCancel() {} };
 
-/** Applies the rules of unary calls to streams, which it must also end when a rule stops holding. */
+/** Applies the rules of unary calls to streams, which also end when a rule stops holding. */
 export class Streams {
   readonly #startedAt: number;
   /** For each open stream, the function that ends it. */

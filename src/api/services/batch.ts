@@ -26,7 +26,8 @@ import { StatusError, toStatus } from '../errors.js';
 
 /**
  * A call that hangs must not take the outcomes of the others with it. So a batch that has an
- * outcome answers this long before its deadline, or by this fraction of its timeout if that is less.
+ * outcome answers this long before its deadline, or by this fraction of its timeout if that is
+ * less.
  */
 const MAX_MARGIN_MS = 250;
 const MARGIN_FRACTION = 1 / 8;

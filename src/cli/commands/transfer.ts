@@ -35,9 +35,9 @@ function checkPrefix(prefix: string): string {
 const exportKeys = defineCommand({
   usage: 'export [prefix]',
   description:
-    'Prints the keys with a prefix as JSON or, with -w yaml, as YAML, for git or `raftkv import`. ' +
-    'The keys are read at one revision, and printed without the prefix. Keys with a lease and the ' +
-    'keys of jobs are left out.',
+    'Prints the keys with a prefix as JSON or, with -w yaml, as YAML, for git or ' +
+    '`raftkv import`. The keys are read at one revision, and printed without the prefix. Keys ' +
+    'with a lease and the keys of jobs are left out.',
   flags: {
     prefix: value('the same as the argument'),
     rev: integer('read at this revision; 0 means the latest', 0),

@@ -37,7 +37,8 @@ function transactionOf(changes: readonly Change[], valueOf = bytesOf): Txn {
 function tooLarge({ key, text }: Change): Failure {
   return commandError(
     `the value of ${showKey(key)} has ${byteLengthOf(text ?? '')} bytes, which the cluster ` +
-      'refuses; shorten it, or raise --max-request-bytes of the members, and the limit of any proxy',
+      'refuses; shorten it, or raise --max-request-bytes of the members, ' +
+      'and the limit of any proxy',
   );
 }
 

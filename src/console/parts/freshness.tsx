@@ -1,4 +1,4 @@
-/* Shows that live data are missing or out of date. Each page passes its `Reading` to these. */
+/* Shows that live data is missing or out of date. Each page passes its `Reading` to these. */
 import { useEffect, useState } from 'preact/hooks';
 import { duration } from '../data/format.js';
 import type { Reading } from '../data/live.js';

@@ -43,7 +43,7 @@ export function useIsInView(element: RefObject<Element | null>): boolean {
 
 /**
  * Tracks an action that the user starts with `run`. If it fails, `failure` has the message. In any
- * case, all live data are read again, so that the page shows the effect at once.
+ * case, all live data is read again, so that the page shows the effect at once.
  */
 export function useAction() {
   const [state, setState] = useState<{ readonly isBusy?: true; readonly failure?: string }>({});

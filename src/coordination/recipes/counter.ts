@@ -24,8 +24,8 @@ const DECIMAL: Codec<number> = {
 /** The options of {@link Counter.add}. */
 export interface AddOptions extends Call {
   /**
-   * Gives the counter an expiry, in milliseconds, if it has none. It then begins at 0 again. The time
-   * is rounded as for {@link PutOptions.ttlMs}.
+   * Gives the counter an expiry, in milliseconds, if it has none. It then begins at 0 again. The
+   * time is rounded as for {@link PutOptions.ttlMs}.
    */
   readonly ttlMs?: number | undefined;
 }

@@ -38,7 +38,7 @@ export type Relation =
   | 'same'
   /** It is probably the same cluster, but one of the two members lacks the timeline ID. */
   | 'probablySame'
-  /** A repair created the peer's cluster from this cluster's data, or from a copy of those data. */
+  /** A repair created the peer's cluster from this cluster's data, or from a copy of that data. */
   | 'successor'
   /** A repair created this cluster from the peer's cluster. */
   | 'predecessor'

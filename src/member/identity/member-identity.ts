@@ -17,7 +17,14 @@ import type { KnownMembers } from './known-members.js';
 /** What two members tell each other about themselves when a connection opens. */
 export type PeerCredentials = Pick<
   Introduction,
-  'clusterId' | 'timeline' | 'fromId' | 'incarnation' | 'knownIncarnation' | 'hasLeader'
+  | 'clusterId'
+  | 'timeline'
+  | 'fromId'
+  | 'incarnation'
+  | 'knownIncarnation'
+  | 'hasLeader'
+  | 'toName'
+  | 'restoredFrom'
 >;
 
 /**
@@ -165,10 +172,21 @@ export class MemberIdentity implements ClusterIdentity {
 
   credentialsFor(peer: bigint): PeerCredentials {
     const { clusterId, timeline, incarnation } = this;
-    const { memberId: fromId, consensus } = this.context;
+    const { memberId: fromId, consensus, kv } = this.context;
     const knownIncarnation = this.latestIncarnation(peer);
     const hasLeader = consensus.hasActiveLeader();
-    return { clusterId, timeline, fromId, incarnation, knownIncarnation, hasLeader };
+    const toName = kv().member(peer)?.name ?? '';
+    const { restoredFrom } = kv().timeline;
+    return {
+      clusterId,
+      timeline,
+      fromId,
+      incarnation,
+      knownIncarnation,
+      hasLeader,
+      toName,
+      restoredFrom,
+    };
   }
 
   /**
@@ -224,16 +242,11 @@ export class MemberIdentity implements ClusterIdentity {
    * for each authenticated caller.
    */
   stopIfSecondCluster(caller: Introduction): void {
-    const { memberId, consensus, clock, electionTimeoutMs, selfManagement } = this.context;
-    const { fromId, toId, timeline, knownIncarnation, hasLeader } = caller;
+    const { consensus, clock, electionTimeoutMs } = this.context;
+    const { fromId, knownIncarnation, hasLeader } = caller;
     if (!knownIncarnation || consensus.isStopped || relate(this, caller) !== 'unrelated') return;
-    // A rehearsal of a restore can have the IDs and addresses of the original, so it proves less.
-    const hasRunThere = toId === memberId && timeline?.origin === 0n;
-    // A replica gets a new ID when it loses its data, so only its address can match.
-    const hasBegunAlone =
-      selfManagement && this.incarnation.number === 1 && consensus.otherVoters.length === 0;
     if (!hasLeader && this.#claim?.fromId === fromId) this.#claim = null;
-    if (!hasLeader || !consensus.hasActiveLeader() || !(hasRunThere || hasBegunAlone)) return;
+    if (!hasLeader || !consensus.hasActiveLeader() || !this.#hasBelongedTo(caller)) return;
     const claimMs = CLAIM_TIMEOUTS * electionTimeoutMs;
     // A caller that has fallen silent must not confirm a claim of much later.
     if (this.#claim && clock.now() > this.#claim.at + 10 * claimMs) this.#claim = null;
@@ -245,6 +258,20 @@ export class MemberIdentity implements ClusterIdentity {
       'is kept; see docs/how-to/runbooks.md, "A member has started a second cluster"';
     // The other cluster knows no incarnation of this directory, so later starts report lost data.
     this.#refuse(new MemberError('MEMBER_DATA_LOST', text), 0);
+  }
+
+  /** Whether the member that an unrelated cluster expects at this address is this one. */
+  #hasBelongedTo({ toId, toName, timeline, restoredFrom }: Introduction): boolean {
+    const { memberId, name, consensus, selfManagement } = this.context;
+    if (toId === memberId) {
+      // A rehearsal of a restore can have the IDs and addresses of the original.
+      const { id, origin } = this.timeline;
+      const isNoCopy = origin === 0n && restoredFrom.length > 0 && !restoredFrom.includes(id);
+      return timeline?.origin === 0n || isNoCopy;
+    }
+    // A replica gets a new ID when it loses its data, and may get a new name.
+    const isAlone = selfManagement !== undefined && consensus.otherVoters.length === 0;
+    return isAlone && (toName === name || this.incarnation.number === 1);
   }
 
   /**

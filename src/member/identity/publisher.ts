@@ -30,13 +30,13 @@ export async function runPublisher(
   barrier: ReadBarrier,
   propose: Propose,
 ): Promise<void> {
-  const { memberId, clock, random, logger, consensus, kv } = context;
+  const { memberId, clock, wallClock, random, logger, consensus, kv } = context;
   const attempt = async (): Promise<Error | null> => {
     const readError = await catchUp(context, barrier);
     if (readError) return readError;
     if (!consensus.isStopped && identity.timeline.id === 0n) {
       const id = BigInt(1 + random.below(2 ** 48 - 1));
-      const revision = kv().awaitsJump ? raisedRevision(kv().revision, Date.now(), logger) : 0;
+      const revision = kv().awaitsJump ? raisedRevision(kv().revision, wallClock(), logger) : 0;
       const request = SetTimeline.encode({ id, revision });
       const error = await tryPropose(propose, CommandKind.setTimeline, request);
       if (error) return error;

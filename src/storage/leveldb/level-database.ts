@@ -164,7 +164,7 @@ export class LevelDatabase implements Database {
 
   /**
    * Estimates the temporary disk space for merges. A merge of level 0 can rewrite the write buffers
-   * and all files of levels 0 and 1. These two levels grow as long as data are written faster than
+   * and all files of levels 0 and 1. These two levels grow as long as data is written faster than
    * they are merged.
    *
    * The estimate includes room for a second merge. LevelDB normally removes a merge's old files

@@ -42,8 +42,9 @@ test(
       await assert.rejects(clientOf(member, { token }).put('key', 'stolen'), refusal, name);
 
       await application.put('key', name, {}, { waitForReady: true });
-      const { value: response } = await events.next();
-      assert.equal(response?.events[0]?.kv.value.toString(), name);
+      const next = await events.next();
+      assert.ok(!next.done);
+      assert.equal(next.value.events[0]?.kv.value.toString(), name);
     }
   },
 );

@@ -188,3 +188,19 @@ test('a wrong peer URL in another cluster does not stop a single member', option
   await sleep(4_000);
   await assertServes(single);
 });
+
+test('an emptied founder stops if the others were restored from a backup', options, async (t) => {
+  const cluster = await start(t, 1);
+  const backup = await saveBackup(cluster);
+  const restored = await loseDisk(cluster, 'm1');
+  restored.start([`--restore-from=${backup}`]);
+  await assertHasKey(restored);
+  await grow(cluster, 'm2', 'm3');
+  const founder = await loseDisk(cluster, 'm1');
+  founder.start([`--listen-peer-urls=http://127.0.0.1:${await freePort()}`]);
+  await assertServes(founder);
+  await founder.terminate();
+  founder.start();
+  assert.equal(await founder.ended(), 3);
+  assert.match(founder.log, /has started a second cluster/);
+});

@@ -39,6 +39,11 @@ function load(flags: string, content: object | string | Buffer, more: Surroundin
   return run(`import ${flags} -`, { input: isRaw ? content : JSON.stringify(content), ...more });
 }
 
+async function result(flags: string, content: object) {
+  const { stdout } = await load(flags, content);
+  return JSON.parse(stdout) as { atomic: boolean; revision: number; changes: object[] };
+}
+
 /** The keys below a prefix and their values, with one character per byte. */
 async function stored(prefix: string): Promise<[string, string][]> {
   const { key, rangeEnd } = prefixRange(prefix);
@@ -63,9 +68,33 @@ function beforeTransaction(t: TestContext, number: number, act: () => Promise<un
 
 test('export and import preserve any keys and values, in both formats', async () => {
   const awkward = [
-    ...['', '\n', '\r\n', '\r', '\t', ' ', '\u00a0', '\u0085', '\u2028', '\ufeff', '\ufffd'],
-    ...['\0base64:', 'base64:', '__proto__', '10', '9', '010', 'null', '<<', '---', ': ', ' #'],
-    ...['a\nb', 'a\n b\n', '\n\n', '/', 'k'.repeat(1_023)],
+    '',
+    '\n',
+    '\r\n',
+    '\r',
+    '\t',
+    ' ',
+    '\u00a0',
+    '\u0085',
+    '\u2028',
+    '\ufeff',
+    '\ufffd',
+    '\0base64:',
+    'base64:',
+    '__proto__',
+    '10',
+    '9',
+    '010',
+    'null',
+    '<<',
+    '---',
+    ': ',
+    ' #',
+    'a\nb',
+    'a\n b\n',
+    '\n\n',
+    '/',
+    'k'.repeat(1_023),
   ];
   const piece = fc.oneof(
     fc.uint8Array({ maxLength: 6 }).map((bytes) => Buffer.from(bytes)),
@@ -292,8 +321,8 @@ test('a dry run and the import agree on whether it is atomic', async () => {
     const flags = `--prefix atomic${count}/`;
     const { stdout } = await load(`${flags} --dry-run`, numbered(count));
     assert.equal(stdout.includes('not atomic'), !atomic);
-    const plan = JSON.parse((await load(`${flags} --dry-run -w json`, numbered(count))).stdout);
-    const done = JSON.parse((await load(`${flags} -w json`, numbered(count))).stdout);
+    const plan = await result(`${flags} --dry-run -w json`, numbered(count));
+    const done = await result(`${flags} -w json`, numbered(count));
     assert.equal(plan.atomic, atomic);
     const previousRevision = plan.revision;
     assert.deepEqual(done, { ...plan, previousRevision, revision: await revision() });
@@ -308,8 +337,7 @@ test('only --diff shows values, and they stay text', async () => {
     (await load(`${flags} --diff`, file)).stdout,
     /^~ "f\/a"\n {4}- "old\\u001b\[2J"\n {4}\+ "new\\u202e\\u00a0\\u200b\\udb40\\udc41\\n"\n- "f\/b"\n {4}- "gone"\n/,
   );
-  const changes = async (more: string) =>
-    JSON.parse((await load(flags + more, file)).stdout).changes;
+  const changes = async (more: string) => (await result(flags + more, file)).changes;
   const deletion = { kind: 'deleted', key: btoa('f/b') };
   assert.deepEqual((await changes(' -w json'))[1], deletion);
   assert.deepEqual((await changes(' -w json --diff'))[1], {

@@ -140,3 +140,13 @@ test('an overloaded member does not get the refused writes one by one', async (t
   await assert.rejects(putAll(), { reason: 'TOO_MANY_REQUESTS', maybeApplied: false });
   assert.equal(unary.mock.callCount(), 5);
 });
+
+test('writes go alone if a proxy finds their batch too large', async (t) => {
+  const { channel, putAll } = await probed();
+  const unary = channel.unary.bind(channel);
+  const tooLarge = new ChannelError(Status.UNKNOWN, 'Received HTTP status code 413');
+  t.mock.method(channel, 'unary', (...[call, bytes]: Parameters<typeof unary>) =>
+    call.path === BatchService.Execute.path ? Promise.reject(tooLarge) : unary(call, bytes),
+  );
+  assert.equal((await putAll()).length, KEYS.length);
+});

@@ -71,8 +71,8 @@ test('a checked connection gets no further request, even if serializable reads l
   await putRound();
   await putRound();
   for (const member of members) Object.assign(member, { lag: 2 }).calls.length = 0;
-  for (const _ of members) await client.get('k', { serializable: true });
-  for (const _ of members) await client.get('k');
+  for (let left = members.length; left > 0; left--) await client.get('k', { serializable: true });
+  for (let left = members.length; left > 0; left--) await client.get('k');
   for (const { methods } of members) assert.deepEqual(methods, ['Range', 'Range']);
 });
 

@@ -17,10 +17,28 @@ const load = (args: string[], environment = {}) =>
   loadConfig({ args, environment, stderrIsTerminal: false });
 
 const MISTAKES = [
-  ...['data\r', 'volume\r/data', 'data\n', 'data ', 'data\u00a0', ' data', '\ufeffdata'],
-  ...['"data"', "'data'", 'data"', 'volume/"data"/n1', '`pwd`/data', '~/data'],
-  ...['$HOME/data', 'x/$HOME', 'x/$home', 'volume/${NAME}', 'volume/member-$(POD_NAME)'],
-  ...['%APPDATA%/data', 'volume/member-%COMPUTERNAME%', 'data # the volume', 'data #n1'],
+  'data\r',
+  'volume\r/data',
+  'data\n',
+  'data ',
+  'data\u00a0',
+  ' data',
+  '\ufeffdata',
+  '"data"',
+  "'data'",
+  'data"',
+  'volume/"data"/n1',
+  '`pwd`/data',
+  '~/data',
+  '$HOME/data',
+  'x/$HOME',
+  'x/$home',
+  'volume/${NAME}',
+  'volume/member-$(POD_NAME)',
+  '%APPDATA%/data',
+  'volume/member-%COMPUTERNAME%',
+  'data # the volume',
+  'data #n1',
 ];
 
 test('a data directory with the syntax of a shell is refused', async () => {

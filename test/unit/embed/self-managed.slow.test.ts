@@ -19,7 +19,8 @@ import { atEnd, cleanUp, folder, freeUrl, useNewTmpdir } from './support.js';
 beforeEach(() => void useNewTmpdir());
 afterEach(cleanUp);
 
-const directoryOf = (options: NodeOptions) => temporaryDirectory(nodeConfig(options).config, 'test');
+const directoryOf = (options: NodeOptions) =>
+  temporaryDirectory(nodeConfig(options).config, 'test');
 
 /** Starts and closes a node. Returns the directories of which it has warned. */
 async function unusedFilesAtStart(options: NodeOptions): Promise<string[]> {

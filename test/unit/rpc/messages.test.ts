@@ -37,7 +37,7 @@ test('the generated codecs agree with protobufjs on every message type', () => {
       const decoded = type.decode(encoded);
       const theirs = definition.serialize(definition.deserialize(encoded));
       assert.deepEqual(type.decode(theirs), decoded, type.name);
-      assert.deepEqual(type.encode(decoded as Record<string, unknown>), encoded, type.name);
+      assert.deepEqual(type.encode(decoded), encoded, type.name);
       for (const field of type.fields().filter(({ message: nested, oneof }) => !nested && !oneof)) {
         const given = message[field.property];
         if (given !== undefined) {

@@ -75,6 +75,8 @@ export function testHandshake(
       fromId: memberId,
       incarnation: { number: 1, id: memberId },
       knownIncarnation: identity.latestIncarnation(peer),
+      toName: '',
+      restoredFrom: [],
       hasLeader: true,
     }),
     reportIfForgotten: () => false,

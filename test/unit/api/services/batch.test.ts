@@ -62,7 +62,9 @@ test('a batch with a long call, another batch or too much in it executes nothing
     Array(32).fill(put('b')),
     [put('b'.repeat(131_072))],
   ]) {
-    const code = await send(REQUEST.encode({ requests: [put('a'), ...others] }));
+    const code = await send(
+      REQUEST.encode({ requests: [put('a'), ...(others as ReturnType<typeof put>[])] }),
+    );
     assert.equal(code, Status.INVALID_ARGUMENT);
   }
   assert.equal(member.revision, 1);

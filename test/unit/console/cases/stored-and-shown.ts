@@ -1,4 +1,4 @@
-/* What the pages draw is what is stored, and no action loses what the user or another client wrote. */
+/* The pages draw what is stored, and no action loses what the user or another client wrote. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Locator } from 'playwright-core';
@@ -20,13 +20,27 @@ import {
   untilValue,
 } from '../stage.js';
 
+/** The few parts of the DOM that these tests use. */
+interface Shown {
+  readonly textContent: string;
+  readonly ownerDocument: {
+    createTreeWalker(root: Shown, filter: number): { nextNode(): Shown | null };
+    createRange(): {
+      setStart(node: Shown, offset: number): void;
+      setEnd(node: Shown, offset: number): void;
+      getBoundingClientRect(): { x: number };
+    };
+    readonly defaultView: { getComputedStyle(element: Shown): { unicodeBidi: string } };
+  };
+}
+
 /** Returns the letters in the order in which they are drawn, from left to right. */
 const drawn = (element: Locator) =>
-  element.evaluate((root) => {
+  element.evaluate((root: Shown) => {
     const letters = [];
     const walker = root.ownerDocument.createTreeWalker(root, 4);
     for (let node; (node = walker.nextNode());) {
-      for (const [at, letter] of [...node.textContent!].entries()) {
+      for (const [at, letter] of [...node.textContent].entries()) {
         const range = root.ownerDocument.createRange();
         range.setStart(node, at);
         range.setEnd(node, at + 1);
@@ -55,7 +69,9 @@ test('words read from right to left, and the segments of a path do not', options
   await page.getByRole('searchbox').fill(value);
   const style = await page
     .getByRole('searchbox')
-    .evaluate((input) => input.ownerDocument.defaultView.getComputedStyle(input).unicodeBidi);
+    .evaluate(
+      (input: Shown) => input.ownerDocument.defaultView.getComputedStyle(input).unicodeBidi,
+    );
   assert.doesNotMatch(style, /override/);
 });
 

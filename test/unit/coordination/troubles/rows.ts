@@ -622,7 +622,9 @@ export const ROWS = flatten('', {
   client,
 });
 
-/** Gives each request of the row that can be part of a batch two companions. The first goes alone. */
+/**
+ * Gives each request of the row that can be part of a batch two companions. The first goes alone.
+ */
 function inBatches(row: CallRow): CallRow {
   return {
     ...row,
