@@ -17,14 +17,7 @@ import type { KnownMembers } from './known-members.js';
 /** What two members tell each other about themselves when a connection opens. */
 export type PeerCredentials = Pick<
   Introduction,
-  | 'clusterId'
-  | 'timeline'
-  | 'fromId'
-  | 'incarnation'
-  | 'knownIncarnation'
-  | 'hasLeader'
-  | 'toName'
-  | 'restoredFrom'
+  'clusterId' | 'timeline' | 'fromId' | 'incarnation' | 'knownIncarnation' | 'hasLeader' | 'toName'
 >;
 
 /**
@@ -176,7 +169,6 @@ export class MemberIdentity implements ClusterIdentity {
     const knownIncarnation = this.latestIncarnation(peer);
     const hasLeader = consensus.hasActiveLeader();
     const toName = kv().member(peer)?.name ?? '';
-    const { restoredFrom } = kv().timeline;
     return {
       clusterId,
       timeline,
@@ -185,7 +177,6 @@ export class MemberIdentity implements ClusterIdentity {
       knownIncarnation,
       hasLeader,
       toName,
-      restoredFrom,
     };
   }
 
@@ -261,17 +252,14 @@ export class MemberIdentity implements ClusterIdentity {
   }
 
   /** Whether the member that an unrelated cluster expects at this address is this one. */
-  #hasBelongedTo({ toId, toName, timeline, restoredFrom }: Introduction): boolean {
+  #hasBelongedTo({ toId, toName, timeline }: Introduction): boolean {
     const { memberId, name, consensus, selfManagement } = this.context;
-    if (toId === memberId) {
-      // A rehearsal of a restore can have the IDs and addresses of the original.
-      const { id, origin } = this.timeline;
-      const isNoCopy = origin === 0n && restoredFrom.length > 0 && !restoredFrom.includes(id);
-      return timeline?.origin === 0n || isNoCopy;
-    }
+    const isFirstRun = this.incarnation.number === 1 && this.timeline.origin === 0n;
+    // A rehearsal of a restore can have the IDs and addresses of the original, so it proves less.
+    if (toId === memberId) return timeline?.origin === 0n || isFirstRun;
     // A replica gets a new ID when it loses its data, and may get a new name.
     const isAlone = selfManagement !== undefined && consensus.otherVoters.length === 0;
-    return isAlone && (toName === name || this.incarnation.number === 1);
+    return isAlone && (toName === name || isFirstRun);
   }
 
   /**

@@ -196,11 +196,12 @@ test('an emptied founder stops if the others were restored from a backup', optio
   restored.start([`--restore-from=${backup}`]);
   await assertHasKey(restored);
   await grow(cluster, 'm2', 'm3');
+  const survivors = [cluster.member('m2'), cluster.member('m3')];
+  for (const survivor of survivors) await survivor.kill();
   const founder = await loseDisk(cluster, 'm1');
-  founder.start([`--listen-peer-urls=http://127.0.0.1:${await freePort()}`]);
-  await assertServes(founder);
-  await founder.terminate();
   founder.start();
+  await assertServes(founder);
+  for (const survivor of survivors) survivor.start();
   assert.equal(await founder.ended(), 3);
   assert.match(founder.log, /has started a second cluster/);
 });

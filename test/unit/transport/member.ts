@@ -76,7 +76,6 @@ export function testHandshake(
       incarnation: { number: 1, id: memberId },
       knownIncarnation: identity.latestIncarnation(peer),
       toName: '',
-      restoredFrom: [],
       hasLeader: true,
     }),
     reportIfForgotten: () => false,
