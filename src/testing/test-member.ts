@@ -93,7 +93,7 @@ export class TestMember {
     const { machine, network, options } = this.#parts;
     machine.crash();
     network.attach(options.memberId, machine, null);
-    this.#volume.crash('power');
+    this.#volume.crash();
     this.member = null;
     this.link.disconnect();
   }

@@ -7,7 +7,7 @@ import { ErrorCode } from '../../src/http2/frames.js';
 import { INDEXED, literalField } from '../../src/http2/hpack.js';
 import type { StreamHandler, UnaryHandler } from '../../src/rpc/handlers.js';
 import { Status } from '../../src/rpc/status.js';
-import type { SeededRandom } from '../../src/testing/simulation/random.js';
+import type { TestRandom } from '../support/random.js';
 import { until } from '../support/until.js';
 import { framed, GrpcConnection } from '../support/wire/grpc-connection.js';
 import {
@@ -72,7 +72,7 @@ const echoStream: StreamHandler = (stream, context) => {
 const PATHS = [...unary.keys(), '/t/Stream', '/no/Such'];
 
 /** Valid frames of a client, and some that are nearly valid. */
-export function randomFrames(random: SeededRandom, paths: readonly string[]): Buffer[] {
+export function randomFrames(random: TestRandom, paths: readonly string[]): Buffer[] {
   const streams: number[] = [];
   const nextStream = () => 2 * streams.length + 1;
   const oldStream = () =>
@@ -109,7 +109,7 @@ export function randomFrames(random: SeededRandom, paths: readonly string[]): Bu
   return frames;
 }
 
-function randomCall(random: SeededRandom, stream: number, path: string): Buffer[] {
+function randomCall(random: TestRandom, stream: number, path: string): Buffer[] {
   const isZipped = random.chance(0.12);
   const block = Buffer.concat([headersOf(path), ...randomFields(random, isZipped)]);
   const endFlag = random.chance(0.08) ? END_STREAM : 0;
@@ -131,7 +131,7 @@ function randomCall(random: SeededRandom, stream: number, path: string): Buffer[
 
 /** Cuts the messages into frames of a random size. */
 export function dataFrames(
-  random: SeededRandom,
+  random: TestRandom,
   stream: number,
   messages: Buffer[],
   isEnded: boolean,
@@ -145,7 +145,7 @@ export function dataFrames(
   return isEnded ? [...frames, frame(DATA, END_STREAM, stream)] : frames;
 }
 
-function randomFields(random: SeededRandom, isZipped: boolean): Buffer[] {
+function randomFields(random: TestRandom, isZipped: boolean): Buffer[] {
   const fields: Buffer[] = [];
   if (isZipped) fields.push(field('grpc-encoding', random.pick(['gzip', 'deflate'])));
   if (random.chance(0.25)) {
@@ -165,7 +165,7 @@ function randomFields(random: SeededRandom, isZipped: boolean): Buffer[] {
 }
 
 /** Joins the frames after up to three random changes. */
-export function mutate(frames: Buffer[], random: SeededRandom): Buffer {
+export function mutate(frames: Buffer[], random: TestRandom): Buffer {
   const overwrite = (original: Buffer) => {
     const changed = Buffer.from(original);
     for (let count = random.between(1, 3); count > 0; count--) {
@@ -224,7 +224,7 @@ export class FramesTarget {
     return { server, honest: new GrpcConnection(far, 'a') };
   }
 
-  async run(random: SeededRandom): Promise<void> {
+  async run(random: TestRandom): Promise<void> {
     const [near, far] = duplexPair();
     this.#running.server.accept(near);
     const client = new RawClient(far);

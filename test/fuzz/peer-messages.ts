@@ -23,8 +23,8 @@ import {
 import { Member, SnapshotChunk } from '../../src/rpc/generated/raftkv.store.js';
 import type { Field, MessageType } from '../../src/rpc/message.js';
 import { seal } from '../../src/storage/checksums.js';
-import type { SeededRandom } from '../../src/testing/simulation/random.js';
 import type { RpcName, Rpcs } from '../../src/transport/messages.js';
+import type { TestRandom } from '../support/random.js';
 import { HOSTILE } from '../unit/member/peer-port.js';
 import { randomBytes, randomMessage } from '../unit/rpc/random-message.js';
 
@@ -34,7 +34,7 @@ import { randomBytes, randomMessage } from '../unit/rpc/random-message.js';
  */
 
 /** Fields have few different values, so that messages refer to each other. */
-function likelyScalar(random: SeededRandom, { kind, isKey, isBig }: Field): unknown {
+function likelyScalar(random: TestRandom, { kind, isKey, isBig }: Field): unknown {
   if (kind === 'bool') return random.below(3) === 0;
   if (kind === 'string' || kind === 'bytes') {
     const text = random.pick(['', '\0', 'a', 'a', 'b', 'c', 'root']);
@@ -49,7 +49,7 @@ function likelyScalar(random: SeededRandom, { kind, isKey, isBig }: Field): unkn
   return isBig ? BigInt(value) : value;
 }
 
-const likelyMessage = <T>(random: SeededRandom, type: MessageType<T>): T =>
+const likelyMessage = <T>(random: TestRandom, type: MessageType<T>): T =>
   randomMessage(random, type, likelyScalar);
 
 type Command = readonly [CommandKind, MessageType<unknown>, AuthOperation?];
@@ -76,7 +76,7 @@ const COMMANDS: readonly Command[] = [
 ];
 
 /** A command that can be decoded, but that no service has checked. Never a membership change. */
-export function likelyCommand(random: SeededRandom): Buffer {
+export function likelyCommand(random: TestRandom): Buffer {
   if (random.below(20) === 0) {
     const published = Member.encode({
       ...likelyMessage(random, Member),
@@ -97,14 +97,14 @@ export function likelyCommand(random: SeededRandom): Buffer {
   );
 }
 
-function likelyPayload(random: SeededRandom): Buffer {
+function likelyPayload(random: TestRandom): Buffer {
   if (random.chance(0.95)) return likelyCommand(random);
   const bytes = randomBytes(random, random.below(30));
   return random.chance(0.5) ? bytes : encodeCommand(random.below(64) as CommandKind, 1, 1, bytes);
 }
 
 /** Never affects the member itself, which stops when it is removed. */
-function likelyChange(random: SeededRandom): ChangeOfOne {
+function likelyChange(random: TestRandom): ChangeOfOne {
   const id = random.pick([0n, 2n, 7n, 7n, 8n]);
   const peerURLs = random.pick([[], [''], [`http://h${id}:1`]]);
   const kind = random.pick(['add', 'add', 'promote', 'remove', 'update'] as const);
@@ -112,7 +112,7 @@ function likelyChange(random: SeededRandom): ChangeOfOne {
 }
 
 function likelyEntry(
-  random: SeededRandom,
+  random: TestRandom,
   index: number,
   term: number,
   { voters, learners }: Configuration,
@@ -150,7 +150,7 @@ const OF_OTHERS: RpcName[] = [
  * A request of HOSTILE whose term and indexes are close to the term and indexes of its receiver.
  */
 export function likelyRequest(
-  random: SeededRandom,
+  random: TestRandom,
   { term: theirs, role, log, commitIndex }: RaftStatus,
 ) {
   const near = (value: number) =>
@@ -221,7 +221,7 @@ export function likelyRequest(
 }
 
 /** A response of the right kind with random content, mostly in the term of the request. */
-export function likelyResponse(random: SeededRandom, { number, request }: PeerMessage): Buffer {
+export function likelyResponse(random: TestRandom, { number, request }: PeerMessage): Buffer {
   const name = `${request?.case}Reply`;
   const type = PeerMessage.fields().find(({ property }) => property === name)!.message!;
   const value = likelyMessage(random, type) as { term?: number };

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { PeerMessage, RaftService } from '../../src/rpc/generated/raftkv.raft.js';
 import { Status } from '../../src/rpc/status.js';
-import type { SeededRandom } from '../../src/testing/simulation/random.js';
+import type { TestRandom } from '../support/random.js';
 import { until } from '../support/until.js';
 import { PREFACE, RawClient } from '../unit/http2/raw-client.js';
 import { HONEST, HOSTILE, RawPeer, startBehindPeerPort } from '../unit/member/peer-port.js';
@@ -36,7 +36,7 @@ export class PeersTarget {
   /** The RPCs of the hostile peer that got a reply. */
   readonly replies = new Set<string>();
 
-  async run(random: SeededRandom): Promise<void> {
+  async run(random: TestRandom): Promise<void> {
     const cleanups: (() => unknown)[] = [];
     try {
       const role = random.chance(0.5) ? 'leader' : 'follower';
@@ -47,7 +47,7 @@ export class PeersTarget {
     }
   }
 
-  async #attack(started: Started, random: SeededRandom): Promise<void> {
+  async #attack(started: Started, random: TestRandom): Promise<void> {
     const { member, failures, lines, url } = started;
     const honest = await started.connect(HONEST);
     if (random.chance(0.25)) {
@@ -86,7 +86,7 @@ export class PeersTarget {
   }
 
   /** Sends several messages on one stream, which ends with the first malformed one. */
-  async #stream({ member, url }: Started, random: SeededRandom): Promise<void> {
+  async #stream({ member, url }: Started, random: TestRandom): Promise<void> {
     const peer = new RawPeer(url, HOSTILE);
     const responses = random.fork(`responses ${random.word()}`);
     let responsesLeft = 20;

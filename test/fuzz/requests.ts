@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { startNode } from '../../src/embed/embedded-node.js';
 import { METHODS } from '../../src/rpc/generated/methods.js';
-import type { SeededRandom } from '../../src/testing/simulation/random.js';
+import type { TestRandom } from '../support/random.js';
 import { until } from '../support/until.js';
 import { methods } from '../support/wire/etcd-messages.js';
 import { GrpcConnection, type Metadata } from '../support/wire/grpc-connection.js';
@@ -46,7 +46,7 @@ export async function startRequestsTarget() {
   const url = new URL(node.clientUrls[0]!);
   const honest = await GrpcConnection.open(url.hostname, Number(url.port));
   return {
-    async run(random: SeededRandom) {
+    async run(random: TestRandom) {
       await attack(url, random);
       const value = String(random.seed);
       await call(honest, methods.put, { key: 'honest', value });
@@ -65,7 +65,7 @@ export async function startRequestsTarget() {
   };
 }
 
-async function attack(url: URL, random: SeededRandom): Promise<void> {
+async function attack(url: URL, random: TestRandom): Promise<void> {
   const client = await RawClient.connect(url.host);
   client.send(opening, largeWindow);
   const frames: Buffer[] = [];

@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict';
-import { SeededRandom } from '../../src/testing/simulation/random.js';
+import { TestRandom } from '../support/random.js';
 import { heapBytes } from '../unit/api/heap.js';
 
 /** A server that runs through all seeds, and a hostile client. */
 export interface Target {
   /** Sends what the seed generates, then checks the server. Rejects when something is wrong. */
-  run(random: SeededRandom): Promise<void>;
+  run(random: TestRandom): Promise<void>;
   close?(): Promise<void>;
 }
 
@@ -32,7 +32,7 @@ export async function runSeeds(name: string, target: Target, first: number, coun
   try {
     for (; done < count; done++) {
       timer.refresh();
-      await target.run(new SeededRandom(BigInt(first + done)));
+      await target.run(new TestRandom(BigInt(first + done)));
       if (done === WARM_UP) warmBytes = heapBytes();
     }
   } finally {

@@ -1,7 +1,7 @@
 import type { Database } from '../../src/storage/disk.js';
 import { DamageError } from '../../src/storage/errors.js';
 import { hasIncompleteRestore, readMemberMarker } from '../../src/storage/member-store.js';
-import { SimDisk } from '../../src/testing/simulation/disk.js';
+import { FaultyDisk } from './faulty-disk.js';
 import { InvariantViolation } from './violation.js';
 
 /**
@@ -9,7 +9,7 @@ import { InvariantViolation } from './violation.js';
  * only when it examines an interrupted creation. In all other cases, the seed fails at once,
  * because the member might recover from the error and so hide the bug.
  */
-export class CheckedDisk extends SimDisk {
+export class CheckedDisk extends FaultyDisk {
   override async open(name: string, options: { readonly create: boolean }): Promise<Database> {
     try {
       return await super.open(name, options);

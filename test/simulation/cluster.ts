@@ -13,16 +13,16 @@ import { Member as StoredMember } from '../../src/rpc/generated/raftkv.store.js'
 import { unseal } from '../../src/storage/checksums.js';
 import { tableKey } from '../../src/storage/kv-store.js';
 import { SimClock } from '../../src/testing/simulation/clock.js';
-import { isDiskFailure } from '../../src/testing/simulation/disk.js';
-import { Links } from '../../src/testing/simulation/links.js';
-import { Network } from '../../src/testing/simulation/network.js';
-import { Machine } from '../../src/testing/simulation/scheduler.js';
-import { type CrashMode, Volume } from '../../src/testing/simulation/volume.js';
 import { contentHash } from '../unit/kv/content-hash.js';
 import { CheckedDisk } from './checked-disk.js';
 import { DurableLog } from './durable-log.js';
+import { isDiskFailure } from './faulty-disk.js';
+import { FaultyLinks } from './faulty-links.js';
+import { FaultyVolume } from './faulty-volume.js';
 import { beforeApply, findLeader, ifServing, raftOf } from './inspect.js';
 import { assertIntact, Invariants } from './invariants.js';
+import { type CrashMode, PausableMachine } from './machine.js';
+import { ObservedNetwork } from './observed-network.js';
 import type { Simulation } from './simulation.js';
 import { assertInvariant, InvariantViolation } from './violation.js';
 
@@ -47,7 +47,7 @@ const DAMAGE_CODES = new Set([
 ]);
 
 /** The machine of one member. */
-export class Host extends Machine {
+export class Host extends PausableMachine {
   readonly id: MemberId;
   readonly disk = new DurableLog(() => this.volume.files);
   /** Null while the machine is down, or its process reads the disk. */
@@ -66,7 +66,7 @@ export class Host extends Machine {
   constructor(
     index: number,
     number: number,
-    public volume: Volume,
+    public volume: FaultyVolume,
   ) {
     super(index, `m${number}`);
     this.id = FIRST_ID + BigInt(number);
@@ -82,9 +82,9 @@ export class Host extends Machine {
 export class SimulatedCluster {
   /** The machines of the members. */
   hosts: Host[];
-  readonly links: Links;
+  readonly links: FaultyLinks;
   readonly invariants: Invariants;
-  readonly #network: Network;
+  readonly #network: ObservedNetwork;
   readonly #initialMembers: Configuration;
   /** Positions in the network that no machine has. */
   readonly #freeIndexes = Array.from({ length: MAX_HOSTS }, (_, index) => index);
@@ -93,9 +93,9 @@ export class SimulatedCluster {
 
   constructor(private readonly sim: Simulation) {
     const { scheduler, random, profile } = sim;
-    this.links = new Links(MAX_HOSTS, random.fork('network'), profile.network);
+    this.links = new FaultyLinks(MAX_HOSTS, random.fork('network'), profile.network);
     this.invariants = new Invariants((violation) => scheduler.fail(violation));
-    this.#network = new Network({
+    this.#network = new ObservedNetwork({
       scheduler,
       links: this.links,
       silenceMs: profile.silenceMs,
@@ -139,7 +139,7 @@ export class SimulatedCluster {
     const index = this.#freeIndexes.shift();
     if (index === undefined) return null;
     const number = ++this.#created;
-    const host = new Host(index, number, new Volume(this.sim.random.fork(`disk ${number}`)));
+    const host = new Host(index, number, new FaultyVolume(this.sim.random.fork(`disk ${number}`)));
     this.#network.attach(host.id, host, null);
     return host;
   }
@@ -159,7 +159,7 @@ export class SimulatedCluster {
   loseDisk(host: Host): void {
     this.sim.count('lost disk');
     this.crash(host, 'power');
-    host.volume = new Volume(host.volume.random);
+    host.volume = new FaultyVolume(host.volume.random);
     if (this.#initialMembers.voters.every((voter) => voter === host.id)) this.#listen(host);
     else this.boot(host);
     host.isDamaged = host.isRetired = true;
@@ -218,13 +218,13 @@ export class SimulatedCluster {
     this.sim.scheduler.after(delayMs, 'boot', () => this.boot(host));
   }
 
-  /** Ends the process, if there is one. The disk keeps what `mode` leaves. */
+  /** Ends the process, if there is one. */
   crash(host: Host, mode: CrashMode): void {
     if (host.status === 'down') return;
     this.sim.scheduler.note(`${host.name} crashes (${mode})`);
     host.crash();
     host.member = null;
-    host.volume.crash(mode);
+    host.volume.crash();
     this.#network.attach(host.id, host, null);
   }
 

@@ -2,7 +2,8 @@ import { decodeRecords } from '../../src/raft/entry-codec.js';
 import type { HardState, LogIndex, Term } from '../../src/raft/messages.js';
 import { FIRST_RAFT_DATABASE, isRaftDatabase, kvDatabase } from '../../src/storage/disk.js';
 import { CHECKPOINT_FILE, decodeState } from '../../src/storage/raft-records.js';
-import type { Batch, Pairs, VolumeObserver } from '../../src/testing/simulation/volume.js';
+import type { Batch, Pairs } from '../../src/testing/simulation/volume.js';
+import type { VolumeObserver } from './faulty-volume.js';
 
 const CHUNK_PREFIX = 'e';
 

@@ -1,7 +1,7 @@
 import type { MemberOptions, Tuning } from '../../src/member/options.js';
 import { defaultRaftOptions } from '../../src/raft/options.js';
 import { perfectNetwork } from '../../src/testing/simulation/links.js';
-import type { SeededRandom } from '../../src/testing/simulation/random.js';
+import type { TestRandom } from '../support/random.js';
 import { DISK_FAULTS, FAULTS } from './nemesis.js';
 
 /** Three members with default limits, a few clients, and no faults. */
@@ -38,7 +38,7 @@ export type Profile = Readonly<typeof calm & Pick<MemberOptions, 'firstRevision'
 export type MembershipProfile = ReturnType<typeof drawMembership>;
 export type Focus = 'membership' | 'leader disk' | 'disk faults';
 
-export function drawProfile(random: SeededRandom, focus?: Focus): Profile {
+export function drawProfile(random: TestRandom, focus?: Focus): Profile {
   const electionTimeoutMs = random.pick([100, 200, 300, 500, 1000]);
   const whole = (low: number, high: number): number => Math.round(random.logUniform(low, high));
   /** The others keep their defaults. */
@@ -107,7 +107,7 @@ export function drawProfile(random: SeededRandom, focus?: Focus): Profile {
   };
 }
 
-function drawMembership(random: SeededRandom) {
+function drawMembership(random: TestRandom) {
   return {
     /** Mean pause between two changes. */
     thinkMs: random.logUniform(5, 1_000),

@@ -1,19 +1,19 @@
-import type { Links } from '../../src/testing/simulation/links.js';
-import type { SeededRandom } from '../../src/testing/simulation/random.js';
-import type { Machine } from '../../src/testing/simulation/scheduler.js';
+import type { TestRandom } from '../support/random.js';
+import type { FaultyLinks } from './faulty-links.js';
+import type { PausableMachine } from './machine.js';
 import type { Timeline } from './timeline.js';
 
 /** A simulation with its machines. */
 interface Scene<M> extends Timeline {
-  readonly links: Links;
+  readonly links: FaultyLinks;
   readonly machines: readonly M[];
 }
 
 /** One occurrence of a fault, in a static or a self-managed cluster. */
-export class Strike<S extends Scene<M>, M extends Machine> {
+export class Strike<S extends Scene<M>, M extends PausableMachine> {
   constructor(
     readonly sim: S,
-    readonly random: SeededRandom,
+    readonly random: TestRandom,
     readonly target: M,
     /** How long the fault lasts. */
     public holdMs: number,

@@ -1,8 +1,8 @@
 import { asError } from '../../src/lib/errors.js';
 import type { Member } from '../../src/member/member.js';
-import { SeededRandom } from '../../src/testing/simulation/random.js';
-import { Scheduler } from '../../src/testing/simulation/scheduler.js';
+import { TestRandom } from '../support/random.js';
 import { loggerTo } from '../unit/lib/recording-logger.js';
+import { ResumingScheduler } from './machine.js';
 import { assertInvariant } from './violation.js';
 
 export interface RunOptions {
@@ -17,14 +17,14 @@ export interface RunOptions {
 
 /** The time and the randomness of a simulation. */
 export class Timeline {
-  readonly random: SeededRandom;
-  readonly scheduler: Scheduler;
+  readonly random: TestRandom;
+  readonly scheduler: ResumingScheduler;
   /** Faults happen in the first phase. Clients send new requests in the first two. */
   phase: 'faults' | 'healed' | 'ending' = 'faults';
 
   constructor(readonly options: RunOptions) {
-    this.random = new SeededRandom(BigInt(options.seed));
-    this.scheduler = new Scheduler(this.random.fork('scheduler'), options.trace);
+    this.random = new TestRandom(BigInt(options.seed));
+    this.scheduler = new ResumingScheduler(this.random.fork('scheduler'), options.trace);
   }
 
   /** Counts the messages of the process `name`, and adds them to the trace. */
@@ -65,7 +65,7 @@ export class Timeline {
   repeat(
     name: string,
     meanMs: number,
-    cause: (random: SeededRandom) => void,
+    cause: (random: TestRandom) => void,
     random = this.random.fork(name),
   ): void {
     this.scheduler.after(random.exponential(meanMs), name, () => {

@@ -1,4 +1,3 @@
-import { StorageError } from '../../raft/errors.js';
 import {
   type BatchOperation,
   damageFile,
@@ -37,7 +36,7 @@ export class SimDisk implements Disk {
   constructor(
     protected readonly scheduler: Scheduler,
     private readonly machine: Machine,
-    private readonly volume: Volume,
+    protected readonly volume: Volume,
     private readonly speed: DiskSpeed,
   ) {
     this.path = `/sim/${machine.name}`;
@@ -58,7 +57,7 @@ export class SimDisk implements Disk {
     // table when it opens a database.
     stored.close(stored.visible);
     stored.isOpen = true;
-    return new SimDatabase(this, name, stored, this.volume);
+    return new SimDatabase(this, name, stored);
   }
 
   /** Always empty, because a simulated database has no write-ahead log. */
@@ -93,7 +92,6 @@ export class SimDisk implements Disk {
 
   writeFile(name: string, content: Buffer): Promise<void> {
     const copy = Buffer.from(content);
-    if (!this.takeRoom(copy.length)) return Promise.reject(this.full(name));
     return this.#change('disk file', () => this.volume.files.set(name, copy));
   }
 
@@ -105,25 +103,12 @@ export class SimDisk implements Disk {
     return bytes;
   }
 
-  freeBytes(): Promise<number> {
-    return Promise.resolve(this.volume.freeBytes);
+  async freeBytes(): Promise<number> {
+    return Infinity;
   }
 
-  /** Reserves disk space. Returns false if there is not enough. */
-  takeRoom(bytes: number): boolean {
-    if (bytes > this.volume.freeBytes) return false;
-    this.volume.freeBytes -= bytes;
-    return true;
-  }
-
-  /** The error that the real storage reports for a full disk. */
-  full(name: string): StorageError {
-    const cause = new SimDiskError('no space left on device', true);
-    return new StorageError(`${this.path}/${name} cannot be written: ${cause.message}`, {
-      isFull: true,
-      cause,
-    });
-  }
+  /** Lets a subclass fail a write to a database, at the moment when it would complete. */
+  writeFailure?(name: string, stored: StoredDatabase, batch: Batch): Error | null;
 
   /**
    * Simulates the latency of an operation that takes `meanMs` on average. Never resolves if the
@@ -138,11 +123,7 @@ export class SimDisk implements Disk {
   }
 
   latencyMs(meanMs: number): number {
-    const stallMs = Math.max(0, this.volume.stalledUntilMs - this.scheduler.nowMs);
-    const latencyMs =
-      stallMs + Math.min(this.volume.random.exponential(meanMs), this.volume.longestMs);
-    this.volume.busyUntilMs = Math.max(this.volume.busyUntilMs, this.scheduler.nowMs + latencyMs);
-    return latencyMs;
+    return this.volume.random.exponential(meanMs);
   }
 
   writeLatencyMs(): number {
@@ -184,7 +165,6 @@ class SimDatabase implements Database {
     private readonly disk: SimDisk,
     private readonly name: string,
     private readonly stored: StoredDatabase,
-    private readonly volume: Volume,
   ) {}
 
   get(key: Buffer): Buffer | undefined {
@@ -250,40 +230,15 @@ class SimDatabase implements Database {
   /** Completes the oldest write. */
   #finishNext(): void {
     const { batch, resolve, reject } = this.#pending.shift()!;
-    const failure = this.#drawFailure(batch);
+    const failure = this.disk.writeFailure?.(this.name, this.stored, batch);
     if (failure) {
       reject(failure);
     } else {
-      batch.written = true;
       applyBatch(this.stored.visible, batch);
-      const batches = this.stored.sync(batch);
-      this.volume.observer?.onSynced(this.name, batches);
+      this.stored.sync(batch);
       resolve();
     }
     if (this.#pending.length === 0) for (const wake of this.#idle.splice(0)) wake();
-  }
-
-  /**
-   * Decides whether a write fails. The first write that fails may still have reached the disk, so
-   * it stays in the list of unsynced writes. The exception is a write that fails for lack of space.
-   * After the first failure, all writes fail without reaching the disk.
-   */
-  #drawFailure(batch: Batch): Error | null {
-    const stored = this.stored;
-    if (!stored.hasFailed && !this.disk.takeRoom(sizeOf(batch))) {
-      stored.hasFailed = true;
-      stored.unsynced.splice(stored.unsynced.indexOf(batch), 1);
-      return this.disk.full(this.name);
-    }
-    if (stored.hasFailed) {
-      stored.unsynced.splice(stored.unsynced.indexOf(batch), 1);
-    } else if (this.volume.failNextWrite) {
-      this.volume.failNextWrite = false;
-      stored.hasFailed = true;
-    }
-    return stored.hasFailed
-      ? new SimDiskError(`write to ${this.disk.path}/${this.name} failed: EIO`, true)
-      : null;
   }
 
   #checkOpen(): void {
@@ -319,32 +274,12 @@ class SimView implements DatabaseView {
   async close(): Promise<void> {}
 }
 
-function sizeOf({ operations }: Batch): number {
-  return operations.reduce((sum, [key, value]) => sum + key.length + (value?.length ?? 0), 0);
-}
-
 function valueIn(pairs: Pairs, key: Buffer): Buffer | undefined {
   const value = pairs.get(key.toString('latin1'));
   return value && Buffer.from(value);
 }
 
-/** An error of the simulated disk. */
+/** The caller has misused the simulated disk. */
 class SimDiskError extends Error {
   readonly code = 'SIM_DISK';
-
-  constructor(
-    message: string,
-    /** True if the simulation injected the fault, and false if the caller misused the disk. */
-    readonly isInjected = false,
-  ) {
-    super(message);
-  }
-}
-
-/** Whether an injected disk fault is the root cause of `error`. */
-export function isDiskFailure(error: unknown): boolean {
-  for (let cause: unknown = error; cause instanceof Error; cause = cause.cause) {
-    if (cause instanceof SimDiskError && cause.isInjected) return true;
-  }
-  return false;
 }

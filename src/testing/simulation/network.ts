@@ -1,4 +1,3 @@
-import type { MemberIdentity } from '../../member/identity/member-identity.js';
 import type { MemberId } from '../../raft/messages.js';
 import type { PeerCallHandler, PeerClient, PeerHandler, Transport } from '../../raft/ports.js';
 import {
@@ -17,16 +16,6 @@ import type { Machine, Scheduler } from './scheduler.js';
 export interface NetworkOptions {
   readonly scheduler: Scheduler;
   readonly links: Links;
-  /** Observes requests and replies when they are sent. */
-  readonly observer?: {
-    onRequest(from: Machine, rpc: RpcName, args: object): void;
-    onReply(from: Machine, rpc: RpcName, args: object, reply: object): void;
-  };
-  /**
-   * Decides whether a request reaches the member on the machine `to`. By default, every request
-   * does.
-   */
-  readonly accepts?: (from: Machine, to: Machine) => boolean;
   /**
    * How long a member takes to notice that a connection is silent. The member's pending requests on
    * that connection then resolve to null.
@@ -61,19 +50,16 @@ interface Call<N extends RpcName> {
  */
 export class Network {
   readonly #endpoints = new Map<MemberId, Endpoint>();
-  /**
-   * The identities that were registered with `identify`, by machine. When two processes connect,
-   * they compare their incarnations (see MemberIdentity) to detect a member that runs on an
-   * outdated data directory. The comparison is skipped if either machine is missing from this map.
-   */
-  readonly #incarnations = new Map<
-    Machine,
-    { readonly id: MemberId; readonly identity: MemberIdentity }
-  >();
-  /** Connections on which both processes have accepted each other. */
-  readonly #connections = new Set<string>();
 
-  constructor(private readonly options: NetworkOptions) {}
+  constructor(protected readonly options: NetworkOptions) {}
+
+  /** Lets a subclass refuse connections. */
+  protected isPortClosed?(from: Machine, to: Machine): boolean;
+
+  /** Lets a subclass see each request. The returned function decides whether it is received. */
+  protected onRequest?(from: Machine, to: Machine, rpc: RpcName, args: object): () => boolean;
+
+  protected onReply?(from: Machine, rpc: RpcName, args: object, reply: object): void;
 
   /** Sets the handler for requests to member `id`. */
   attach(id: MemberId, machine: Machine, handler: Handler | null): void {
@@ -83,14 +69,6 @@ export class Network {
     // happens when a member is started again after its first start has failed.
     if (endpoint?.machine === machine) endpoint.handler = handler;
     else this.#endpoints.set(id, { machine, handler });
-  }
-
-  /**
-   * Registers the identity of the process that now runs on `machine`. When the process connects to
-   * a peer, the two use their identities to compare incarnations.
-   */
-  identify(id: MemberId, machine: Machine, identity: MemberIdentity): void {
-    this.#incarnations.set(machine, { id, identity });
   }
 
   /** Returns the transport for the process that currently runs on `machine`. */
@@ -113,9 +91,9 @@ export class Network {
       const [delayMs] = endpoint
         ? links.fate(from.index, endpoint.machine.index, scheduler.nowMs)
         : [];
-      const canConnect = endpoint && links.canConnect(from.index, endpoint.machine.index);
+      const isPortClosed = endpoint && this.isPortClosed?.(from, endpoint.machine);
       scheduler.afterOn(from, boot, delayMs ?? silenceMs, 'connection', () =>
-        resolve(delayMs !== undefined && (endpoint?.handler === null || !canConnect)),
+        resolve(delayMs !== undefined && (endpoint?.handler === null || isPortClosed === true)),
       );
     });
   }
@@ -154,18 +132,13 @@ export class Network {
   }
 
   #send<N extends RpcName>(call: Call<N>, args: Rpcs[N]['args']): void {
-    const { scheduler, links, observer, accepts } = this.options;
-    const { rpc, from, boot, endpoint } = call;
+    const { scheduler, links } = this.options;
+    const { rpc, from, endpoint } = call;
     const to = endpoint.machine;
-    // The first request on a connection counts as sent only after both ends have accepted the
-    // connection. Such a request is therefore reported to the observer when it arrives, and not
-    // here.
-    const isConnected =
-      !this.#incarnations.has(from) || this.#connections.has(connectionKey(from, boot, to));
-    if (isConnected) observer?.onRequest(from, rpc, args);
+    const isReceived = this.onRequest?.(from, to, rpc, args);
     if (scheduler.tracing) scheduler.note(`${from.name} -> ${to.name} ${rpc} ${brief(args)}`);
     const bytes = encodeArgs(rpc, args);
-    const isOpen = to.status !== 'down' && links.canConnect(from.index, to.index);
+    const isOpen = to.status !== 'down' && !this.isPortClosed?.(from, to);
     const delays = isOpen
       ? links.fate(from.index, to.index, scheduler.nowMs, bytes.length, isForEntries(rpc, args))
       : [];
@@ -178,13 +151,10 @@ export class Network {
         // Drop a TimeoutNow that was sent before the links were repaired. It would start an
         // election, and the simulator checks that the leader does not change after that repair.
         const isFromBeforeHealing = rpc === 'timeoutNow' && links.repairs !== repairs;
-        const isRefused = endpoint.handler === null || accepts?.(from, to) === false;
-        const wasNeverSent = !isConnected && !from.runs(boot);
-        if (isFromBeforeHealing || isRefused || wasNeverSent || !this.#connect(from, boot, to)) {
+        if (isFromBeforeHealing || endpoint.handler === null || isReceived?.() === false) {
           call.isLost = true;
           return;
         }
-        if (!isConnected) observer?.onRequest(from, rpc, args);
         this.#receive(call, decodeArgs(rpc, Buffer.from(bytes))).catch((cause: unknown) => {
           scheduler.fail(
             new Error(`the ${rpc} handler of ${to.name} threw, but must never do so`, { cause }),
@@ -195,37 +165,16 @@ export class Network {
   }
 
   /**
-   * Whether both processes accept the connection. As in src/transport, they compare their
-   * incarnations when the connection opens.
-   */
-  #connect(from: Machine, boot: number, to: Machine): boolean {
-    const connection = connectionKey(from, boot, to);
-    const [caller, callee] = [this.#incarnations.get(from), this.#incarnations.get(to)];
-    if (this.#connections.has(connection) || !caller || !callee) return true;
-    if (!from.runs(boot)) return false;
-    if (callee.identity.accepts(caller.identity.credentialsFor(callee.id))) {
-      this.#connections.add(connection);
-      return true;
-    }
-    const answer = callee.identity.credentialsFor(caller.id);
-    const { scheduler, links } = this.options;
-    for (const delayMs of links.fate(to.index, from.index, scheduler.nowMs)) {
-      scheduler.afterOn(from, boot, delayMs, 'refusal', () => caller.identity.accepts(answer));
-    }
-    return false;
-  }
-
-  /**
    * Delivers a request to the receiving machine's current process, and sends the reply back.
    */
   async #receive<N extends RpcName>(call: Call<N>, args: Rpcs[N]['args']): Promise<void> {
-    const { scheduler, links, observer } = this.options;
+    const { scheduler, links } = this.options;
     const { rpc, from } = call;
     const { machine, handler } = call.endpoint;
     const { boot } = machine;
     const reply: Rpcs[N]['reply'] | null = (await handler?.[rpc]?.(args as never)) ?? null;
     if (!machine.runs(boot)) return;
-    if (reply) observer?.onReply(machine, rpc, args, reply);
+    if (reply) this.onReply?.(machine, rpc, args, reply);
     if (scheduler.tracing) {
       scheduler.note(`${machine.name} => ${from.name} ${rpc} reply ${brief(reply ?? {})}`);
     }
@@ -254,10 +203,6 @@ export function createTransport(
 ): Transport & PeerClient {
   const methods = Object.keys(REPLY_FIELDS).map((rpc) => [rpc, send.bind(null, rpc as RpcName)]);
   return { ...(Object.fromEntries(methods) as Transport & PeerClient), isDown };
-}
-
-function connectionKey(from: Machine, boot: number, to: Machine): string {
-  return `${from.name}#${boot} ${to.name}#${to.boot}`;
 }
 
 /**

@@ -56,11 +56,6 @@ export class SeededRandom implements Random {
     return Math.floor(this.unit() * bound);
   }
 
-  /** An integer from `low` through `high`. */
-  between(low: number, high: number): number {
-    return low + this.below(high - low + 1);
-  }
-
   /** A real number in [low, high). */
   real(low: number, high: number): number {
     return low + this.unit() * (high - low);
@@ -82,22 +77,6 @@ export class SeededRandom implements Random {
   /** Log-uniform between `low` and `high`, which must be positive. */
   logUniform(low: number, high: number): number {
     return low * Math.exp(this.unit() * Math.log(high / low));
-  }
-
-  pick<T>(choices: readonly T[]): T {
-    const chosen = choices[this.below(choices.length)];
-    if (chosen === undefined) throw new RangeError('nothing to pick from');
-    return chosen;
-  }
-
-  /** A shuffled copy. */
-  shuffle<T>(items: readonly T[]): T[] {
-    const shuffled = [...items];
-    for (let last = shuffled.length - 1; last > 0; last--) {
-      const other = this.below(last + 1);
-      [shuffled[last], shuffled[other]] = [shuffled[other] as T, shuffled[last] as T];
-    }
-    return shuffled;
   }
 }
 

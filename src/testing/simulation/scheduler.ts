@@ -14,8 +14,6 @@ const TinyQueue = tinyqueue as unknown as typeof tinyqueue.default;
 export class Machine {
   status: 'down' | 'up' | 'paused' = 'down';
   boot = 0;
-  /** The events that have arrived while the machine is paused. */
-  backlog: SimEvent[] = [];
 
   constructor(
     /** Position in the cluster, from 0. */
@@ -35,12 +33,10 @@ export class Machine {
   /** Stops the process at once. */
   crash(): void {
     this.status = 'down';
-    this.backlog = [];
   }
 
-  pause(): void {
-    if (this.status === 'up') this.status = 'paused';
-  }
+  /** A subclass that can pause receives here the events that are due during a pause. */
+  postpone?(event: SimEvent): void;
 
   /** Whether the process with the number `boot` is still running. */
   runs(boot: number): boolean {
@@ -101,7 +97,7 @@ export class Scheduler {
    * Called after each event and all its continuations have run. It receives the event's machine.
    */
   afterEvent: (machine: Machine | null) => void = () => {};
-  readonly #heap = new TinyQueue<SimEvent>([], earliestFirst);
+  protected readonly heap = new TinyQueue<SimEvent>([], earliestFirst);
   #sequence = 0;
   #callsOfThisEvent = 0;
   #running = false;
@@ -149,7 +145,7 @@ export class Scheduler {
       label,
       run,
     };
-    this.#heap.push(event);
+    this.heap.push(event);
     return event;
   }
 
@@ -163,18 +159,6 @@ export class Scheduler {
 
   cancel(event: SimEvent): void {
     event.run = null;
-  }
-
-  /** Ends the pause of `machine`, if any. The events that it has missed run now, in their order. */
-  resume(machine: Machine): void {
-    if (machine.status !== 'paused') return;
-    machine.status = 'up';
-    const missed = machine.backlog.splice(0);
-    for (const [position, event] of missed.entries()) {
-      event.timeMs = this.nowMs;
-      event.tie = position - missed.length;
-      this.#heap.push(event);
-    }
   }
 
   /** Ends the run with `failure` after the current event. Only the first failure is kept. */
@@ -234,19 +218,19 @@ export class Scheduler {
    */
   #next(limitMs: number): SimEvent | null {
     for (;;) {
-      const event = this.#heap.peek();
+      const event = this.heap.peek();
       if (event === undefined || event.timeMs > limitMs) {
         this.nowMs = Math.max(this.nowMs, Math.min(limitMs, event?.timeMs ?? this.nowMs));
         return null;
       }
-      this.#heap.pop();
+      this.heap.pop();
       this.nowMs = event.timeMs;
       if (event.run === null) continue;
       if (event.machine === null) return event;
       if (event.machine.status === 'down') continue;
       if (event.boot !== null && event.boot !== event.machine.boot) continue;
       if (event.machine.status === 'up') return event;
-      event.machine.backlog.push(event);
+      event.machine.postpone?.(event);
     }
   }
 

@@ -1,6 +1,6 @@
 import type { Member } from '../../../src/member/member.js';
 import * as api from '../../../src/rpc/generated/etcdserverpb.js';
-import type { SeededRandom } from '../../../src/testing/simulation/random.js';
+import type { TestRandom } from '../../support/random.js';
 import * as op from '../../unit/kv/support.js';
 import type { Simulation } from '../simulation.js';
 
@@ -9,7 +9,7 @@ const KEYS = ['k0', 'k1', 'k2', 'k3', 'k4', 'k5'];
 const LARGE_VALUE_BYTES = 20_000;
 
 /** Sends one request after the other to any member. The oracle checks the responses. */
-export async function runKvClient(sim: Simulation, random: SeededRandom): Promise<void> {
+export async function runKvClient(sim: Simulation, random: TestRandom): Promise<void> {
   const thinkMs = random.logUniform(10, 300);
   const maxTimeoutMs = random.logUniform(200, 5_000);
   const writes = random.real(0.2, 0.9);
@@ -24,7 +24,7 @@ export async function runKvClient(sim: Simulation, random: SeededRandom): Promis
   }
 }
 
-function write({ oracle }: Simulation, member: Member, random: SeededRandom): Promise<unknown> {
+function write({ oracle }: Simulation, member: Member, random: TestRandom): Promise<unknown> {
   const [key = '', other = ''] = random.shuffle(KEYS);
   const revision = Math.max(1, oracle.model.revision - random.below(20));
   const value = Buffer.alloc(
@@ -60,7 +60,7 @@ function write({ oracle }: Simulation, member: Member, random: SeededRandom): Pr
   return oracle.write(member, 'txn', txn);
 }
 
-function read({ oracle }: Simulation, member: Member, random: SeededRandom): Promise<unknown> {
+function read({ oracle }: Simulation, member: Member, random: TestRandom): Promise<unknown> {
   const [key = '', other = ''] = random.shuffle(KEYS);
   if (random.chance(0.15)) return oracle.read(member, { key }, { key: other });
   const revision = random.chance(0.1)

@@ -1,6 +1,6 @@
 import { KvError } from '../../../src/kv/errors.js';
 import type { Member } from '../../../src/member/member.js';
-import type { SeededRandom } from '../../../src/testing/simulation/random.js';
+import type { TestRandom } from '../../support/random.js';
 import type { Simulation } from '../simulation.js';
 import { assertInvariant } from '../violation.js';
 
@@ -8,7 +8,7 @@ import { assertInvariant } from '../violation.js';
  * Grants leases, attaches keys to them, renews them for a while, and then revokes them or lets them
  * expire.
  */
-export async function runLeaseClient(sim: Simulation, random: SeededRandom): Promise<void> {
+export async function runLeaseClient(sim: Simulation, random: TestRandom): Promise<void> {
   const thinkMs = random.logUniform(10, 1_000);
   while (sim.phase !== 'ending') {
     await useLease(sim, random, BigInt(1 + random.below(2 ** 47)));
@@ -16,7 +16,7 @@ export async function runLeaseClient(sim: Simulation, random: SeededRandom): Pro
   }
 }
 
-async function useLease(sim: Simulation, random: SeededRandom, id: bigint): Promise<void> {
+async function useLease(sim: Simulation, random: TestRandom, id: bigint): Promise<void> {
   const { oracle, scheduler, cluster } = sim;
   const ask = <T>(call: (member: Member) => Promise<T>) =>
     sim.ask(random.pick(cluster.hosts), 3_000, call);

@@ -9,9 +9,9 @@ import { silentLogger } from '../../../src/lib/logger.js';
 import { Member } from '../../../src/member/member.js';
 import { MemoryLink } from '../../../src/testing/memory-link.js';
 import { SimClock } from '../../../src/testing/simulation/clock.js';
-import type { SeededRandom } from '../../../src/testing/simulation/random.js';
-import { Machine } from '../../../src/testing/simulation/scheduler.js';
+import type { TestRandom } from '../../support/random.js';
 import type { Host } from '../cluster.js';
+import { PausableMachine } from '../machine.js';
 import type { Simulation } from '../simulation.js';
 import { assertInvariant } from '../violation.js';
 
@@ -25,7 +25,7 @@ const KEEPALIVE_MS = 8_500;
 /** Applications compete for a lock. After the faults each must get it once more. */
 export async function runLockClients(
   sim: Simulation,
-  randoms: readonly SeededRandom[],
+  randoms: readonly TestRandom[],
 ): Promise<void> {
   const all: Application[] = [];
   for (const random of randoms) all.push(new Application(sim, random, all));
@@ -36,16 +36,16 @@ export async function runLockClients(
  * An application on a machine of its own. It takes a lock with the real client and the real recipe,
  * and trusts its signal.
  */
-class Application extends Machine {
+class Application extends PausableMachine {
   readonly #clock: SimClock;
   readonly #coordinator;
-  #unreachable: readonly Machine[] = [];
+  #unreachable: readonly PausableMachine[] = [];
   #held: Lock | null = null;
   #lastToken = 0;
 
   constructor(
     private readonly sim: Simulation,
-    private readonly random: SeededRandom,
+    private readonly random: TestRandom,
     private readonly all: readonly Application[],
   ) {
     super(all.length, `a${all.length + 1}`);

@@ -1,6 +1,6 @@
 import type { KeyChange, Watch, WatchRequest } from '../../../src/member/api.js';
 import { Member } from '../../../src/member/member.js';
-import type { SeededRandom } from '../../../src/testing/simulation/random.js';
+import type { TestRandom } from '../../support/random.js';
 import type { Host } from '../cluster.js';
 import { isEncoded } from '../oracle.js';
 import type { Simulation } from '../simulation.js';
@@ -20,7 +20,7 @@ export class Watcher {
 
   constructor(
     private readonly sim: Simulation,
-    private readonly random: SeededRandom,
+    private readonly random: TestRandom,
   ) {
     this.#request = this.#draw();
   }

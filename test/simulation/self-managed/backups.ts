@@ -5,7 +5,7 @@ import { type ClusterMember, restoreMember } from '../../../src/backup/restore/n
 import type { Restorer } from '../../../src/backup/restore/offers.js';
 import { emptyStateAt } from '../../../src/kv/load.js';
 import type { Disk } from '../../../src/storage/disk.js';
-import type { SeededRandom } from '../../../src/testing/simulation/random.js';
+import type { TestRandom } from '../../support/random.js';
 
 /** A backup without keys. */
 export interface Backup {
@@ -14,7 +14,7 @@ export interface Backup {
 }
 
 /** What the folder of one replica holds, the newest first. */
-export function drawBackups(random: SeededRandom): Backup[] {
+export function drawBackups(random: TestRandom): Backup[] {
   const intact = { revision: random.between(2, 5), isDamaged: false };
   const damaged = { revision: intact.revision + random.between(1, 3), isDamaged: true };
   return random.pick([[], [intact], [intact], [damaged, intact]]);

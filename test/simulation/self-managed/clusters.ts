@@ -2,10 +2,10 @@ import { FIRST_ENTRY } from '../../../src/backup/format/conversion.js';
 import type { NewIdentity } from '../../../src/lifecycle/decision.js';
 import type { Member } from '../../../src/member/member.js';
 import type { Configuration, LogEntry } from '../../../src/raft/messages.js';
-import { Machine } from '../../../src/testing/simulation/scheduler.js';
 import { DurableLog } from '../durable-log.js';
 import { beforeApply, raftOf } from '../inspect.js';
 import { Invariants, isMajority } from '../invariants.js';
+import { PausableMachine } from '../machine.js';
 import { Oracle } from '../oracle.js';
 import { assertInvariant } from '../violation.js';
 import { checkChange } from './changes.js';
@@ -22,7 +22,7 @@ type Sight = ReadonlyMap<Replica, MemberProcess | null>;
  * One member id, over all its incarnations. A replica runs several of them, one after the other.
  * For the scheduler and the network each is a machine, which crashes and pauses with its replica.
  */
-export class MemberProcess extends Machine {
+export class MemberProcess extends PausableMachine {
   readonly disk = new DurableLog(() => this.replica.volume.files);
   /** Null until it has read its disk, and after its end. */
   member: Member | null = null;

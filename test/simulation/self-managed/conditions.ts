@@ -1,6 +1,7 @@
-import { Links } from '../../../src/testing/simulation/links.js';
+import type { Message } from '../../../src/testing/simulation/links.js';
 import type { Scheduler } from '../../../src/testing/simulation/scheduler.js';
 import { CheckedDisk } from '../checked-disk.js';
+import { FaultyLinks } from '../faulty-links.js';
 
 /*
  * Disks and links that remember since when they work or fail. The invariants judge a leader by
@@ -46,7 +47,7 @@ export class HangingDisk extends CheckedDisk {
   }
 }
 
-export class ObservedLinks extends Links {
+export class ObservedLinks extends FaultyLinks {
   /**
    * By machine: it loses the messages with entries or snapshots, and passes heartbeats and votes.
    * A wrong MTU does this to the connection that carries large messages.
@@ -54,7 +55,7 @@ export class ObservedLinks extends Links {
   readonly largeMessages: readonly Condition[];
   readonly #cuts: readonly (readonly Condition[])[];
 
-  constructor(scheduler: Scheduler, ...parts: ConstructorParameters<typeof Links>) {
+  constructor(scheduler: Scheduler, ...parts: ConstructorParameters<typeof FaultyLinks>) {
     super(...parts);
     const conditions = () => Array.from({ length: parts[0] }, () => new Condition(scheduler));
     this.largeMessages = conditions();
@@ -84,8 +85,9 @@ export class ObservedLinks extends Links {
     for (const condition of [...this.#cuts.flat(), ...this.largeMessages]) condition.set(false);
   }
 
-  override fate(from: number, to: number, nowMs: number, bytes = 0, isForEntries = false) {
-    const delays = super.fate(from, to, nowMs, bytes, isForEntries);
+  override fate(...message: Message) {
+    const [from, to, , , isForEntries] = message;
+    const delays = super.fate(...message);
     const isNarrow = this.largeMessages[from]!.isFaulty || this.largeMessages[to]!.isFaulty;
     return isForEntries && isNarrow ? [] : delays;
   }

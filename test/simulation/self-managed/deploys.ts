@@ -1,4 +1,4 @@
-import type { SeededRandom } from '../../../src/testing/simulation/random.js';
+import type { TestRandom } from '../../support/random.js';
 import type { Replica } from './replica.js';
 import type { World } from './world.js';
 
@@ -50,7 +50,7 @@ export const DEPLOYS = {
     const green = world.add(Math.min(blue.length, MAX_SCALE), 300);
     if (await untilReady(world)) await retire(world, blue.slice(0, green.length));
   },
-} satisfies Record<string, (world: World, random: SeededRandom) => Promise<void>>;
+} satisfies Record<string, (world: World, random: TestRandom) => Promise<void>>;
 
 /** Runs one deploy after the other, until the first phase ends. */
 export async function runDeploys(world: World): Promise<void> {
@@ -81,14 +81,14 @@ function canSpareOne({ wanted, profile, enoughReplicas }: World): boolean {
   return wanted.length > (profile.isTemporary || enoughReplicas === 1 ? 1 : 2);
 }
 
-async function restartInTurn(world: World, random: SeededRandom): Promise<void> {
+async function restartInTurn(world: World, random: TestRandom): Promise<void> {
   for (const replica of random.shuffle(world.wanted)) {
     if (!(await untilReady(world)) || !canSpareOne(world)) return;
     await restart(replica, random);
   }
 }
 
-async function restart(replica: Replica, random: SeededRandom): Promise<void> {
+async function restart(replica: Replica, random: TestRandom): Promise<void> {
   await replica.terminate();
   replica.bootAfter(random.logUniform(10, 1_500));
 }

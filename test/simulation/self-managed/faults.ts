@@ -1,6 +1,6 @@
 import { CommandKind } from '../../../src/kv/commands.js';
 import { SetVoterCount } from '../../../src/rpc/generated/raftkv.commands.js';
-import type { SeededRandom } from '../../../src/testing/simulation/random.js';
+import type { TestRandom } from '../../support/random.js';
 import { write } from '../../unit/member/support.js';
 import { Strike } from '../strike.js';
 import { request } from './clients.js';
@@ -133,7 +133,7 @@ const CRITICAL_STEPS = new Set([
 /** Causes the faults of the profile until the first phase ends. */
 export function startFaults(world: World): void {
   const { scheduler, profile } = world;
-  const strike = (name: string, random: SeededRandom): void => {
+  const strike = (name: string, random: TestRandom): void => {
     if (world.phase !== 'faults' || world.replicas.length === 0) return;
     const target = (random.chance(0.3) && world.leader) || random.pick(world.replicas);
     const holdMs = random.logUniform(50, 5_000);

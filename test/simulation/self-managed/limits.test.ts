@@ -1,7 +1,7 @@
 // The rare limits that the checks of an operator's mistakes accept, step by step.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { VolumeImage } from '../../../src/testing/simulation/volume.js';
+import type { VolumeImage } from '../faulty-volume.js';
 import type { Ledger } from './ledger.js';
 import type { Limit } from './limits.js';
 import { calm, type Profile } from './profile.js';

@@ -1,4 +1,4 @@
-import type { SeededRandom } from '../../../src/testing/simulation/random.js';
+import type { TestRandom } from '../../support/random.js';
 import { assertInvariant } from '../violation.js';
 import { request, writeAndRead } from './clients.js';
 import type { Replica } from './replica.js';
@@ -89,7 +89,7 @@ function healthCheckOf(world: World): (asked: Replica) => void {
 }
 
 /** Never all replicas. */
-function drawVictims({ replicas, leader }: World, random: SeededRandom): Replica[] {
+function drawVictims({ replicas, leader }: World, random: TestRandom): Replica[] {
   const shuffled = random.shuffle(replicas);
   const first = (random.chance(0.3) && leader) || random.pick(replicas);
   const others = shuffled.filter((replica) => replica !== first);

@@ -1,6 +1,6 @@
 import { defaultRaftOptions } from '../../../src/raft/options.js';
 import { perfectNetwork } from '../../../src/testing/simulation/links.js';
-import type { SeededRandom } from '../../../src/testing/simulation/random.js';
+import type { TestRandom } from '../../support/random.js';
 import { DEPLOYS } from './deploys.js';
 import { FAULTS } from './faults.js';
 import { AFFLICTIONS } from './outage.js';
@@ -66,7 +66,7 @@ export interface Profile extends Readonly<typeof DEFAULTS> {
 /** Three replicas with persistent directories, and neither deploys nor faults. */
 export const calm: Profile = { ...DEFAULTS, deploys: [], faults: {}, afflictions: [] };
 
-export function drawProfile(random: SeededRandom): Profile {
+export function drawProfile(random: TestRandom): Profile {
   const voters = random.pick([1, 3, 3, 3, 3, 3, 3, 3, 5, 5]);
   // With short timeouts and few polls, much happens in few events.
   const electionTimeoutMs = random.pick([200, 200, 300]);

@@ -24,15 +24,11 @@ import { SET_ASIDE } from '../../../src/storage/files.js';
 import { readMemberMarker } from '../../../src/storage/member-store.js';
 import { CHECKPOINT_FILE } from '../../../src/storage/raft-records.js';
 import { SimClock } from '../../../src/testing/simulation/clock.js';
-import { Machine } from '../../../src/testing/simulation/scheduler.js';
-import {
-  type CrashMode,
-  Volume,
-  type VolumeImage,
-} from '../../../src/testing/simulation/volume.js';
 import type { JoinHandler } from '../../../src/transport/join.js';
+import { FaultyVolume, type VolumeImage } from '../faulty-volume.js';
 import { ifServing } from '../inspect.js';
 import { assertIntact } from '../invariants.js';
+import { type CrashMode, PausableMachine } from '../machine.js';
 import { assertInvariant, InvariantViolation } from '../violation.js';
 import { type Backup, drawBackups, SimRestorer } from './backups.js';
 import { MemberProcess } from './clusters.js';
@@ -49,7 +45,7 @@ const RESTART_MS = 1_000;
  * A machine with its disk. It gives src/lifecycle its ports, as src/server does on a real machine.
  * Its process has `--join`, or `--initial-cluster` in a static cluster.
  */
-export class Replica extends Machine {
+export class Replica extends PausableMachine {
   /** Discovery shows only replicas of the same environment. */
   environment = 'production';
   /** Empty before its first start. */
@@ -84,8 +80,8 @@ export class Replica extends Machine {
   readonly #random;
   readonly #logger;
   /** Its data directory, and the data that were set aside, by the name of their folder. */
-  volume: Volume;
-  readonly folders = new Map<string, Volume>();
+  volume: FaultyVolume;
+  readonly folders = new Map<string, FaultyVolume>();
   /** What was committed in its cluster when it last opened its data directory. */
   #committedAtStart = 0;
   /** Stops the running process as SIGTERM does. */
@@ -99,7 +95,7 @@ export class Replica extends Machine {
     super(index, name);
     this.#random = world.random.fork(name);
     this.#logger = world.loggerOf(name);
-    this.volume = new Volume(this.#random);
+    this.volume = new FaultyVolume(this.#random);
     this.zone = this.#random.pick(world.profile.zones);
     this.diskHang = new Condition(world.scheduler);
     this.backups = world.profile.hasBackups ? drawBackups(this.#random) : [];
@@ -191,14 +187,14 @@ export class Replica extends Machine {
     super.crash();
     this.handler = this.onCalled = null;
     this.#endMember(mode);
-    this.volume.crash(mode);
+    this.volume.crash();
     if (profile.discovery.needsProcess) addresses.unlist(this);
     if (profile.isTemporary && (this.process?.hasLeft || !profile.keepsFiles)) this.loseData();
   }
 
   /** No member may run. */
   loseData(): void {
-    this.volume = new Volume(this.#random);
+    this.volume = new FaultyVolume(this.#random);
     this.folders.clear();
     this.process = null;
     this.seenClusters.clear();
@@ -323,7 +319,7 @@ export class Replica extends Machine {
   #folders(): DataFolders {
     const replace = async (): Promise<void> => {
       const seen = this.volume.files.get(SEEN_CLUSTER_FILE);
-      this.volume = new Volume(this.#random);
+      this.volume = new FaultyVolume(this.#random);
       this.process = null;
       if (seen) this.volume.files.set(SEEN_CLUSTER_FILE, seen);
     };
@@ -498,7 +494,7 @@ export class Replica extends Machine {
     process.member = process.connections = null;
   }
 
-  #clockOf(machine: Machine): SimClock {
+  #clockOf(machine: PausableMachine): SimClock {
     const random = this.#random;
     const fault = { offsetMs: random.real(0, 1e6), rate: random.real(0.98, 1.02), jitterMs: 0.5 };
     return new SimClock(this.world.scheduler, machine, random, fault);

@@ -1,4 +1,4 @@
-import type { SeededRandom } from '../../../src/testing/simulation/random.js';
+import type { TestRandom } from '../../support/random.js';
 import { assertInvariant } from '../violation.js';
 import { runClient } from './clients.js';
 import { startFaults } from './faults.js';
@@ -17,7 +17,7 @@ const BOOTSTRAP_FAULTS: (keyof Profile['faults'])[] = [
   'one-way partition',
 ];
 
-function drawBootstrap(random: SeededRandom): Profile {
+function drawBootstrap(random: TestRandom): Profile {
   const drawn = drawProfile(random);
   const isStatic = random.chance(0.6);
   const faults = BOOTSTRAP_FAULTS.filter(() => random.chance(0.5));

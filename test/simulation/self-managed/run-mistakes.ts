@@ -1,9 +1,9 @@
 import { RaftkvError } from '../../../src/lib/errors.js';
 import { isSupersededError } from '../../../src/lifecycle/decision.js';
 import type { Member } from '../../../src/member/member.js';
-import type { SeededRandom } from '../../../src/testing/simulation/random.js';
-import type { VolumeImage } from '../../../src/testing/simulation/volume.js';
+import type { TestRandom } from '../../support/random.js';
 import { backupOfMember, restoreInto } from '../../unit/member/support.js';
+import type { VolumeImage } from '../faulty-volume.js';
 import { override } from '../inspect.js';
 import { assertInvariant } from '../violation.js';
 import { request } from './clients.js';
@@ -30,7 +30,7 @@ const CLEAR_STATIC_ERRORS = [
 /** What is available to an operator. */
 interface Operator {
   readonly world: World;
-  readonly random: SeededRandom;
+  readonly random: TestRandom;
   readonly ledger: Ledger;
   /** The original machines, each with the snapshots of its disk. */
   readonly snapshots: ReadonlyMap<Replica, VolumeImage[]>;
@@ -110,7 +110,7 @@ const STATIC_MISTAKES: readonly Mistake[] = [
 ];
 const TROUBLES = ['crash', 'crash', 'crash of the leader', 'pause', 'isolation'] as const;
 
-function drawMistakesProfile(random: SeededRandom): Profile {
+function drawMistakesProfile(random: TestRandom): Profile {
   const isStatic = random.chance(0.2);
   const voters = random.pick([1, 3, 3, 3]);
   const limits = { snapshotCount: random.between(3, 30), snapshotCatchupEntries: random.below(6) };

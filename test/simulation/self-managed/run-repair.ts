@@ -1,4 +1,4 @@
-import type { SeededRandom } from '../../../src/testing/simulation/random.js';
+import type { TestRandom } from '../../support/random.js';
 import { assertInvariant } from '../violation.js';
 import { request, runClient } from './clients.js';
 import type { BootstrappedCluster } from './clusters.js';
@@ -22,7 +22,7 @@ const REPAIR_FAULTS: (keyof Profile['faults'])[] = [
   'one-way partition',
 ];
 
-function drawRepair(random: SeededRandom): Profile {
+function drawRepair(random: TestRandom): Profile {
   const drawn = drawProfile(random);
   const voters = random.pick([3, 3, 5]);
   const faults = REPAIR_FAULTS.filter(() => random.chance(0.3));

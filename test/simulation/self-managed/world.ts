@@ -2,9 +2,9 @@ import type { LifecyclePorts } from '../../../src/lifecycle/ports.js';
 import type { Discovery } from '../../../src/lifecycle/survey.js';
 import type { Member } from '../../../src/member/member.js';
 import { perfectNetwork } from '../../../src/testing/simulation/links.js';
-import { Network, type NetworkOptions } from '../../../src/testing/simulation/network.js';
-import { SeededRandom } from '../../../src/testing/simulation/random.js';
+import { TestRandom } from '../../support/random.js';
 import { findLeader, raftOf } from '../inspect.js';
+import { ObservedNetwork, type ObservedNetworkOptions } from '../observed-network.js';
 import { type RunOptions, Timeline } from '../timeline.js';
 import { Addresses } from './addresses.js';
 import { Clusters, MemberProcess } from './clusters.js';
@@ -44,7 +44,7 @@ export class World extends Timeline {
   readonly profile: Profile;
   readonly checksConsensus: boolean;
   readonly links: ObservedLinks;
-  readonly network: Network;
+  readonly network: ObservedNetwork;
   readonly addresses: Addresses;
   readonly clusters: Clusters;
   /** The replicas that exist, whether they run or not. */
@@ -69,11 +69,11 @@ export class World extends Timeline {
 
   constructor(
     override readonly options: WorldOptions,
-    draw = (random: SeededRandom) => drawProfile(random.fork('profile')),
+    draw = (random: TestRandom) => drawProfile(random.fork('profile')),
   ) {
     super(options);
     const { scheduler, random } = this;
-    this.profile = { ...draw(new SeededRandom(random.seed)), ...options.profile };
+    this.profile = { ...draw(new TestRandom(random.seed)), ...options.profile };
     scheduler.note(JSON.stringify(this.profile));
     const { network, voters } = this.profile;
     this.checksConsensus = options.checksConsensus ?? true;
@@ -83,13 +83,13 @@ export class World extends Timeline {
     this.addresses = new Addresses(this);
     this.clusters = new Clusters(this);
     const processOf = (machine: unknown) => machine as MemberProcess;
-    const observer: NetworkOptions['observer'] = {
+    const observer: ObservedNetworkOptions['observer'] = {
       onRequest: (from, ...request) =>
         processOf(from).cluster.invariants.onRequest(processOf(from), ...request),
       onReply: (from, ...reply) =>
         processOf(from).cluster.invariants.onReply(processOf(from), ...reply),
     };
-    this.network = new Network({
+    this.network = new ObservedNetwork({
       scheduler,
       links: this.links,
       silenceMs: this.profile.raft.electionTimeoutMs,

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
-import type { SeededRandom } from '../../../src/testing/simulation/random.js';
+import type { TestRandom } from '../../support/random.js';
 import type { Step } from './trace.js';
 
 class File {
@@ -215,7 +215,7 @@ export const corners: readonly PowerCut[] = [
 ];
 
 /** Each name and each piece of a file may or may not have reached the disk. */
-export function randomCut(random: SeededRandom): PowerCut {
+export function randomCut(random: TestRandom): PowerCut {
   const probability = random.unit();
   const happens = () => random.chance(probability);
   return {

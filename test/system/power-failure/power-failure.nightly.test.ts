@@ -3,7 +3,7 @@ import { mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, relative } from 'node:path';
 import { after, before, test } from 'node:test';
-import { SeededRandom } from '../../../src/testing/simulation/random.js';
+import { TestRandom } from '../../support/random.js';
 import { corners, everythingWritten, randomCut, writeImage } from './disk-model.js';
 import { type RecordedLife, recordLife, whyNoRecording } from './recording.js';
 import {
@@ -73,7 +73,7 @@ test(
   options,
   async (t) => {
     t.diagnostic(`seed ${seed}`);
-    const random = new SeededRandom(seed);
+    const random = new TestRandom(seed);
     for (const recording of life.recordings) {
       await cutAnywhere(recording, CUTS_PER_MEMBER, random);
     }
@@ -102,7 +102,7 @@ test('a member survives a power cut during a recovery that drops its logs', opti
   const isCopy = (step: Step) => step.type === 'rename' && step.to.endsWith('.kept');
   const recording = life.recordings.find(({ steps }) => steps.some(isCopy));
   assert.ok(recording, 'no member has started without hard links');
-  const random = new SeededRandom(seed);
+  const random = new TestRandom(seed);
   const replay = new Replay(recording);
   let isRecovering = false;
   for (let step; (step = replay.next);) {
@@ -129,7 +129,7 @@ test('omitting the syncs at any one place lets a power cut break a promise', opt
 });
 
 test('a power cut of all members loses no acknowledged write', options, async () => {
-  const random = new SeededRandom(seed);
+  const random = new TestRandom(seed);
   for (let cuts = 0; cuts < CUTS_PER_MEMBER; cuts += 100) await cutAllAtOnce(life, random);
 });
 

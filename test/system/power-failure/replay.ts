@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { openMemberDisk } from '../../../src/member/member-disk.js';
 import { openDataDirectory } from '../../../src/storage/leveldb/level-disk.js';
-import type { SeededRandom } from '../../../src/testing/simulation/random.js';
+import type { TestRandom } from '../../support/random.js';
 import { methods } from '../../support/wire/etcd-messages.js';
 import { callOnce } from '../cluster/harness.js';
 import {
@@ -87,7 +87,7 @@ export class Replay {
 }
 
 /** Cuts the power `count` times at random steps. Throws if a promise breaks. */
-export async function cutAnywhere(recording: Recording, count: number, random: SeededRandom) {
+export async function cutAnywhere(recording: Recording, count: number, random: TestRandom) {
   const positions = Array.from({ length: count }, () => random.between(1, recording.steps.length));
   const replay = new Replay(recording);
   for (const position of positions.sort((a, b) => a - b)) {
@@ -160,7 +160,7 @@ export async function damageWithout(
  */
 export async function cutAllAtOnce(
   { cluster, recordings, acknowledgedMs }: RecordedLife,
-  random: SeededRandom,
+  random: TestRandom,
 ) {
   const cutMs = random.pick([...acknowledgedMs.values()]);
   for (const recording of recordings) {

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { SeededRandom } from '../../../src/testing/simulation/random.js';
+import { TestRandom } from '../../support/random.js';
 import { times } from './requests.js';
 import type { Trouble } from './trouble.js';
 import { FAULTS } from './troubles/faults.js';
@@ -22,7 +22,7 @@ export interface Plan {
 
 /** @param only the names of the troubles for a single wave. By default the seed decides */
 export function planOf(seed: number, only?: readonly string[]): Plan {
-  const random = new SeededRandom(BigInt(seed));
+  const random = new TestRandom(BigInt(seed));
   const tokens = random.pick<Plan['tokens']>(['none', 'simple', 'jwt']);
   const canRun = ({ needsUsers }: Trouble) => !needsUsers || tokens !== 'none';
   if (only) {

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { setMaxListeners } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { SeededRandom } from '../../../src/testing/simulation/random.js';
+import { TestRandom } from '../../support/random.js';
 import { methods } from '../../support/wire/etcd-messages.js';
 import { HonestClient } from './honest-client.js';
 import { ELECTION_TIMEOUT_MS, type Member, withMembers } from './members.js';
@@ -73,7 +73,7 @@ async function runWave(storm: Storm, troubles: readonly Trouble[]): Promise<void
   honest.expectsAlarm ||= troubles.some(({ raisesAlarm }) => raisesAlarm);
   const run = (trouble: Trouble) => {
     // The parameters depend only on the seed and the name, so that `--only` repeats them.
-    const scene = new Scene(stage, new SeededRandom(BigInt(seed)).fork(trouble.name));
+    const scene = new Scene(stage, new TestRandom(BigInt(seed)).fork(trouble.name));
     signal.addEventListener('abort', () =>
       verdict.notes.push(`${trouble.name} ${scene.parameters.join(' ')}`),
     );

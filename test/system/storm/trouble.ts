@@ -1,6 +1,6 @@
 import { connect, type Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { SeededRandom } from '../../../src/testing/simulation/random.js';
+import type { TestRandom } from '../../support/random.js';
 import { GrpcConnection, type Metadata } from '../../support/wire/grpc-connection.js';
 import { opening } from '../../unit/http2/raw-client.js';
 import { type HonestClient, HOSTILE_USERS } from './honest-client.js';
@@ -57,7 +57,7 @@ export class Scene {
 
   constructor(
     private readonly stage: Stage,
-    private readonly random: SeededRandom,
+    private readonly random: TestRandom,
   ) {
     this.target = stage[this.pick('target', ['leader', 'follower'])];
   }

@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { SeededRandom } from '../../../src/testing/simulation/random.js';
+import { TestRandom } from '../../support/random.js';
 import { until } from '../../support/until.js';
 import { isInstalled } from '../cluster/harness.js';
 import { enterSandbox, Sandbox } from '../names/sandbox.js';
@@ -15,7 +15,7 @@ import { assertExclusive, isRunning, missingTicks, REPORT, TENANT, workOf } from
 const skip = isInstalled('raftkv') ? enterSandbox() : 'needs npm run build';
 const { WEEK_SEED = '1', WEEK_ROUNDS } = process.env;
 const GIVEN_UP = 'it has made no progress for a long time';
-const random = new SeededRandom(BigInt(WEEK_SEED));
+const random = new TestRandom(BigInt(WEEK_SEED));
 
 /** The running replicas in random order, but one that sends a report comes first. */
 async function victims(service: Service): Promise<Replica[]> {

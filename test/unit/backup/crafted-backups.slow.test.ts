@@ -25,7 +25,7 @@ import {
 import { KeyValue } from '../../../src/rpc/generated/mvccpb.js';
 import { BackupLease } from '../../../src/rpc/generated/raftkv.store.js';
 import { NewerFormatError, SnapshotStreamError } from '../../../src/storage/errors.js';
-import { SeededRandom } from '../../../src/testing/simulation/random.js';
+import { TestRandom } from '../../support/random.js';
 
 const SEEDS = Number(process.env['BACKUP_SEEDS'] ?? 16);
 const PAGE_BYTES = 4096;
@@ -248,7 +248,7 @@ test('a backup whose branches name the same child', async () => {
 
 const NUMBERS = [-(2 ** 53) + 1, -1, 0, 1, 2, 5, 6, 8, 9, 50, 2 ** 32, 2 ** 52 - 1, 2 ** 53 - 1];
 
-function changeRecords(buckets: Buckets, random: SeededRandom): void {
+function changeRecords(buckets: Buckets, random: TestRandom): void {
   const number = () => random.pick(NUMBERS);
   const revision = () => revisionKey(Math.abs(number()), random.below(3), random.chance(0.3));
   const pairs = random.pick(
@@ -283,7 +283,7 @@ function changeRecords(buckets: Buckets, random: SeededRandom): void {
 }
 
 /** Changes a number in the head or in the first elements of a page that is in use. */
-function changePage(backup: Buffer, random: SeededRandom): Buffer {
+function changePage(backup: Buffer, random: TestRandom): Buffer {
   const content = Buffer.from(backup);
   const ids = Array.from({ length: Math.floor(content.length / PAGE_BYTES) }, (_, id) => id);
   const id = random.pick(
@@ -297,7 +297,7 @@ function changePage(backup: Buffer, random: SeededRandom): Buffer {
 test('backups of raftkv and etcd with random changes', async () => {
   let served = 0;
   for (let seed = 0; seed < SEEDS; seed++) {
-    const random = new SeededRandom(BigInt(seed));
+    const random = new TestRandom(BigInt(seed));
     const backup = random.pick([ofRaftkv, ofEtcd]);
     const content = random.chance(0.3)
       ? changePage(backup, random)

@@ -4,8 +4,8 @@ import type { BackupStore } from '../../../src/backup/stores/store.js';
 import { raisedRevision } from '../../../src/kv/timeline.js';
 import { silentLogger } from '../../../src/lib/logger.js';
 import { SnapshotStreamError } from '../../../src/storage/errors.js';
-import { SeededRandom } from '../../../src/testing/simulation/random.js';
 import { ManualClock } from '../../support/manual-clock.js';
+import { TestRandom } from '../../support/random.js';
 
 export const NAMES = ['a', 'b', 'c'];
 const INTERVAL_MS = 60_000;
@@ -47,7 +47,7 @@ class ClusterData {
 }
 
 export class World {
-  readonly random: SeededRandom;
+  readonly random: TestRandom;
   readonly clock = new ManualClock();
   readonly story: string[] = [];
   readonly #files = new Map<string, File>();
@@ -60,7 +60,7 @@ export class World {
   #failure = 0;
 
   constructor(seed: number) {
-    this.random = new SeededRandom(BigInt(seed));
+    this.random = new TestRandom(BigInt(seed));
     this.#isShared = this.random.chance(0.6);
     this.#retention = this.random.pick([1, 2, 7]);
   }

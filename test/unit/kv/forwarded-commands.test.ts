@@ -18,8 +18,8 @@ import {
 } from '../../../src/rpc/generated/etcdserverpb.js';
 import { Member } from '../../../src/rpc/generated/raftkv.store.js';
 import { MalformedMessageError } from '../../../src/rpc/wire.js';
-import { SeededRandom } from '../../../src/testing/simulation/random.js';
 import { likelyCommand } from '../../fuzz/peer-messages.js';
+import { TestRandom } from '../../support/random.js';
 import { contentHash } from './content-hash.js';
 import { MemoryKvStore } from './memory-kv-store.js';
 
@@ -140,7 +140,7 @@ test('rejects a forwarded membership change: only the leader proposes them', () 
 
 test('commands that no service has checked stop no member, and leave data that it can load again', async () => {
   for (let seed = 1; seed <= 20; seed++) {
-    const random = new SeededRandom(BigInt(seed));
+    const random = new TestRandom(BigInt(seed));
     const store = new MemoryKvStore();
     const machine = await KvStateMachine.open(store);
     for (let index = 1; index <= 60; index++) {

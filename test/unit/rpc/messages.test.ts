@@ -5,7 +5,7 @@ import fc from 'fast-check';
 import { PutRequest, RangeRequest, TxnRequest } from '../../../src/rpc/generated/etcdserverpb.js';
 import { METHODS } from '../../../src/rpc/generated/methods.js';
 import { MalformedMessageError } from '../../../src/rpc/wire.js';
-import { SeededRandom } from '../../../src/testing/simulation/random.js';
+import { TestRandom } from '../../support/random.js';
 import { txnRequest } from '../kv/generators.js';
 import { randomMessage } from './random-message.js';
 
@@ -22,7 +22,7 @@ const files = [
 ];
 const reference = loadSync(files, { includeDirs: ['proto'], keepCase: true, longs: String });
 
-const random = new SeededRandom(7n);
+const random = new TestRandom(7n);
 
 test('the generated codecs agree with protobufjs on every message type', () => {
   const types = new Set(

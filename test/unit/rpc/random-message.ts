@@ -1,13 +1,13 @@
 import type { Field, MessageType } from '../../../src/rpc/message.js';
-import type { SeededRandom } from '../../../src/testing/simulation/random.js';
+import type { TestRandom } from '../../support/random.js';
 
 const MAX_DEPTH = 6;
 
-export function randomBytes(random: SeededRandom, size: number): Buffer {
+export function randomBytes(random: TestRandom, size: number): Buffer {
   return Buffer.from(Array.from({ length: size }, () => random.below(256)));
 }
 
-function randomScalar(random: SeededRandom, field: Field): unknown {
+function randomScalar(random: TestRandom, field: Field): unknown {
   const { kind } = field;
   if (kind === 'string') return 'é€x'.repeat(random.below(4));
   if (kind === 'bytes') {
@@ -29,7 +29,7 @@ function randomScalar(random: SeededRandom, field: Field): unknown {
  * @param scalar draws the value of a field that is not a message
  */
 export function randomMessage<T>(
-  random: SeededRandom,
+  random: TestRandom,
   type: MessageType<T>,
   scalar = randomScalar,
   depth = 0,
@@ -50,7 +50,7 @@ export function randomMessage<T>(
 }
 
 /** The message, encoded, with random changes. */
-export function damagedMessage(random: SeededRandom, type: MessageType<unknown>): Buffer {
+export function damagedMessage(random: TestRandom, type: MessageType<unknown>): Buffer {
   const bytes = type.encode(randomMessage(random, type));
   switch (random.below(5)) {
     case 0:

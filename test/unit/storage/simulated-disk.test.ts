@@ -6,17 +6,17 @@ import { DamageError } from '../../../src/storage/errors.js';
 import { writeMemberMarker } from '../../../src/storage/member-store.js';
 import { RaftStoreOnDisk } from '../../../src/storage/raft-store.js';
 import { SimDisk } from '../../../src/testing/simulation/disk.js';
-import { SeededRandom } from '../../../src/testing/simulation/random.js';
 import { Machine, Scheduler } from '../../../src/testing/simulation/scheduler.js';
-import { Volume } from '../../../src/testing/simulation/volume.js';
 import { CheckedDisk } from '../../simulation/checked-disk.js';
+import { FaultyVolume } from '../../simulation/faulty-volume.js';
+import { TestRandom } from '../../support/random.js';
 import { log, marker, MARKER_0 } from './fixtures.js';
 
 /** A machine whose disk takes virtual time. */
 function simulatedMachine(seed: bigint) {
-  const random = new SeededRandom(seed);
+  const random = new TestRandom(seed);
   const scheduler = new Scheduler(random.fork('scheduler'));
-  const volume = new Volume(random.fork('disk'));
+  const volume = new FaultyVolume(random.fork('disk'));
   const machine = new Machine(0, 'm1');
   return {
     random: random.fork('test'),
@@ -30,13 +30,13 @@ function simulatedMachine(seed: bigint) {
       return promise;
     },
     passMs: (ms: number) => scheduler.run(scheduler.nowMs + ms, () => false),
-    boot: (Disk = SimDisk): SimDisk => {
+    boot: (Disk: typeof SimDisk | typeof CheckedDisk = SimDisk): SimDisk => {
       machine.start();
       return new Disk(scheduler, machine, volume, { writeMs: 0.1, syncMs: 2 });
     },
     cutPower: () => {
       machine.crash();
-      volume.crash('power');
+      volume.crash();
     },
   };
 }
@@ -120,7 +120,7 @@ test('a power cut at any moment keeps all acknowledged changes, and only a prefi
 /** A random change that raft could ask for. */
 function change(
   model: Model,
-  random: SeededRandom,
+  random: TestRandom,
 ): { ask: (store: RaftStoreOnDisk) => Promise<void>; next: Model } {
   const { begin, entries, currentTerm } = model;
   const lastIndex = begin.index + entries.length;
