@@ -6,10 +6,10 @@ import { SystemClock } from '../../../../src/lib/clock.js';
 import { SeededRandom } from '../../../../src/testing/simulation/random.js';
 import { ManualClock, settle } from '../../../support/manual-clock.js';
 import { until } from '../../../support/until.js';
+import { FaultyChannel } from '../faulty-channel.js';
 import { InstantMember } from '../instant-member.js';
 import { Log, watched } from '../support.js';
 import { Gateway } from './gateway.js';
-import { TroubledChannel } from './troubled-channel.js';
 
 export const DEFAULT_TIMEOUT_MS = 2_000;
 /** Longer than the longest backoff of background work. */
@@ -32,7 +32,7 @@ export class Stage {
   private constructor(
     readonly clock: ManualClock,
     readonly store: InstantMember,
-    readonly channel: TroubledChannel,
+    readonly channel: FaultyChannel,
     readonly gateway?: Gateway,
     endpoint = '',
   ) {
@@ -60,7 +60,7 @@ export class Stage {
     const clock = new ManualClock();
     const store = new InstantMember(clock);
     await store.start();
-    const channel = new TroubledChannel(store.connect(), clock);
+    const channel = new FaultyChannel(store.connect(), clock, true);
     const gateway = isReal ? new Gateway(channel) : undefined;
     const stage = new Stage(clock, store, channel, gateway, await gateway?.listen());
     await stage.client.status();
