@@ -1,7 +1,6 @@
-import { once } from 'node:events';
 import { readdir, readFile, readlink } from 'node:fs/promises';
-import { connect, createServer, type Server, type Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { Relay } from '../support/relay.js';
 
 const POLL_MS = 20;
 
@@ -18,16 +17,17 @@ export class Network {
   /** The processes whose outgoing connections can be cut. */
   readonly hosts = new Set<Host>();
   readonly #cutOff = new Set<Host | undefined>();
-  readonly #relays = new Map<number, Server>();
+  readonly #relays = new Map<number, Relay>();
 
   /** @param delayMs in each direction */
   constructor(private readonly delayMs: number) {}
 
   /** Relays `port` to `target`. If `owner` is given, the port is cut off together with it. */
   async open(port: number, target: number, owner?: Host): Promise<void> {
-    const relay = createServer({ allowHalfOpen: true }, (from) => {
-      const to = connect({ port: target, host: '127.0.0.1', allowHalfOpen: true });
-      const { remotePort = 0 } = from;
+    const relay = new Relay(target, port);
+    relay.delayMs = this.delayMs;
+    relay.onConnection = (connection) => {
+      const { remotePort = 0 } = connection.caller;
       let caller: Promise<Host | undefined> | undefined;
       const isCut = async () => {
         if (this.#cutOff.size === 0) return false;
@@ -36,38 +36,23 @@ export class Network {
         caller ??= this.#callerAt(remotePort, port);
         return this.#cutOff.has(await caller);
       };
-      this.#carry(from, to, isCut);
-      this.#carry(to, from, isCut);
-    });
+      connection.hold = async () => {
+        while (await isCut()) await sleep(POLL_MS);
+      };
+    };
     this.#relays.set(port, relay);
-    await once(relay.listen(port, '127.0.0.1'), 'listening');
+    await relay.open();
   }
 
   /** Refuses new connections, by default on all ports. */
   close(ports: Iterable<number> = this.#relays.keys()): void {
-    for (const port of ports) this.#relays.get(port)?.close();
+    for (const port of ports) this.#relays.get(port)?.stopListening();
   }
 
   async cutOff(host: Host, durationMs: number): Promise<void> {
     this.#cutOff.add(host);
     await sleep(durationMs);
     this.#cutOff.delete(host);
-  }
-
-  #carry(from: Socket, to: Socket, isCut: () => Promise<boolean>): void {
-    let previous = Promise.resolve();
-    const send = (deliver: () => void) => {
-      const travel = this.delayMs > 0 ? sleep(this.delayMs) : undefined;
-      previous = previous.then(async () => {
-        await travel;
-        while (await isCut()) await sleep(POLL_MS);
-        deliver();
-      });
-    };
-    from.setNoDelay();
-    from.on('data', (bytes: Buffer) => send(() => to.write(bytes)));
-    from.on('end', () => send(() => to.end()));
-    from.on('error', () => send(() => to.destroy()));
   }
 
   /** Finds the process that has connected from one port to another. See proc_net(5). */

@@ -4,10 +4,10 @@ import { execFileSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import { Relay } from '../../support/relay.js';
 import { methods } from '../../support/wire/etcd-messages.js';
 import { raftkv } from '../../unit/cli/raftkv.js';
 import { callOnce } from './harness.js';
-import { Link } from './link.js';
 import { freePort } from './ports.js';
 import { type Replica, scenario, type Three } from './replicas.js';
 
@@ -15,11 +15,13 @@ scenario('a capture of the peer ports has no key, value or secret', [], async (r
   const captures: Buffer[][] = [];
   const startBehindTap = async (replica: Replica): Promise<void> => {
     const port = await freePort();
-    const link = new Link(replica.peerPort, port);
-    link.onConnection = (socket) => {
-      const chunks: Buffer[] = [];
-      captures.push(chunks);
-      socket.on('data', (bytes: Buffer) => chunks.push(bytes));
+    const link = new Relay(port, replica.peerPort);
+    link.onConnection = ({ caller, callee }) => {
+      for (const socket of [caller, callee]) {
+        const chunks: Buffer[] = [];
+        captures.push(chunks);
+        socket.on('data', (bytes: Buffer) => chunks.push(bytes));
+      }
     };
     t.after(() => link.close());
     await link.open();

@@ -1,10 +1,9 @@
 // A connection that ends at any moment must neither crash the process nor leave memory behind.
 import assert from 'node:assert/strict';
-import { once } from 'node:events';
-import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { test, type TestContext } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import { silentLogger } from '../../../src/lib/logger.js';
+import { Relay } from '../../support/relay.js';
 import { until } from '../../support/until.js';
 import { Authority } from '../../unit/tls/certificates.js';
 import { knowing, secretOf, TestMember, tlsOf } from '../../unit/transport/member.js';
@@ -26,22 +25,10 @@ async function pair(t: TestContext, scheme: string, hasSecret: boolean) {
   const me = new TestMember(t, ME, { secret, tls: tls.client, logger: silentLogger });
   const peer = new TestMember(t, PEER, { secret, logger: silentLogger });
   const listenUrls = [`${scheme}://127.0.0.1:0`];
-  const { port } = new URL(await peer.listen({ listenUrls, tls: tls.server, ...knowing(ME) }));
-  const sockets = new Set<Socket>();
-  const proxy = createServer({ noDelay: true }, (near) => {
-    const far = connect({ port: Number(port), host: '127.0.0.1', noDelay: true });
-    for (const [from, to] of [
-      [near, far],
-      [far, near],
-    ] as const) {
-      from.on('error', () => undefined).on('close', () => to.destroy());
-      from.pipe(to, { end: false });
-    }
-    sockets.add(near.on('close', () => sockets.delete(near)));
-  });
+  const peerUrl = await peer.listen({ listenUrls, tls: tls.server, ...knowing(ME) });
+  const proxy = await new Relay(peerUrl).open();
   t.after(() => proxy.close());
-  await once(proxy.listen(0, '127.0.0.1'), 'listening');
-  const url = `${scheme}://127.0.0.1:${(proxy.address() as AddressInfo).port}`;
+  const url = `${scheme}://${proxy.endpoint}`;
   const open = () => me.transport.setPeers([{ id: PEER, peerURLs: [url] }]);
   const send = (from: TestMember, to: bigint) =>
     from.transport.forwardProposals(to, { term: 7, originId: from.id, proposals });
@@ -56,7 +43,7 @@ async function pair(t: TestContext, scheme: string, hasSecret: boolean) {
     }
     await until('the memory is freed', () => dataBytes() < usedBytes + MAX_GROWTH_BYTES);
   };
-  return { me, peer, sockets, open, send, ask, repeat };
+  return { me, peer, sockets: proxy.callers, open, send, ask, repeat };
 }
 
 async function turns(count: number): Promise<void> {

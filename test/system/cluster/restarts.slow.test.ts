@@ -5,10 +5,10 @@ import {
   HealthCheckResponse_ServingStatus,
   HealthService,
 } from '../../../src/rpc/generated/grpc.health.v1.js';
+import { Relay } from '../../support/relay.js';
 import { beforeSecondSignal } from '../../support/signals.js';
 import { methods } from '../../support/wire/etcd-messages.js';
 import { Cluster, type MemberProcess, TEST_TIMEOUT_MS } from './harness.js';
-import { Link } from './link.js';
 import { freePort } from './ports.js';
 import { assertInvisibleRestarts } from './restarts.js';
 
@@ -25,8 +25,8 @@ test(
   'a voter may not stop or be removed while the others cannot reach each other',
   options,
   async (t) => {
-    const links = new Map<string, Link>();
-    for (const name of ['m1', 'm2', 'm3']) links.set(name, new Link(await freePort()));
+    const links = new Map<string, Relay>();
+    for (const name of ['m1', 'm2', 'm3']) links.set(name, new Relay(0, await freePort()));
     t.after(() => links.forEach((link) => link.close()));
     const urlOf = (name: string) => `http://127.0.0.1:${links.get(name)?.port}`;
     const initialCluster = [...links.keys()].map((name) => `${name}=${urlOf(name)}`).join();

@@ -4,11 +4,10 @@ import type { TestContext } from 'node:test';
 import { startGo } from '../../../bench/steady.js';
 import { connect } from '../../../src/client.js';
 import { silentLogger } from '../../../src/lib/logger.js';
+import { loadBalancer, Relay } from '../../support/relay.js';
 import { until } from '../../support/until.js';
 import { auth } from '../../support/wire/etcd-messages.js';
 import { bootstrap, Cluster, type MemberProcess, program } from './harness.js';
-import { Link } from './link.js';
-import { loadBalancer } from './load-balancer.js';
 import { freePort } from './ports.js';
 import { Workload } from './workloads.js';
 
@@ -77,11 +76,11 @@ async function startApplication(
 }
 
 async function distantEndpoint(t: TestContext, { clientPort }: MemberProcess): Promise<string> {
-  const link = new Link(await freePort(), clientPort);
+  const link = new Relay(clientPort, await freePort());
   link.delayMs = ROUND_TRIP_MS / 2;
   await link.open();
   t.after(() => link.close());
-  return `127.0.0.1:${link.port}`;
+  return link.endpoint;
 }
 
 export async function enableAuth(member: MemberProcess): Promise<void> {

@@ -3,9 +3,10 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { cpSync, existsSync } from 'node:fs';
-import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
+import { type AddressInfo, createServer, type Socket } from 'node:net';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
+import { Relay } from '../../support/relay.js';
 import { until } from '../../support/until.js';
 import { methods } from '../../support/wire/etcd-messages.js';
 import { raftkv } from '../../unit/cli/raftkv.js';
@@ -171,12 +172,9 @@ scenario('replicas recognize the address of a load balancer', [], async (replica
   const all = (await replicas.create(3)) as Three;
   let connections = 0;
   let isSticky = true;
-  const address = await listen(t, (client) => {
-    const { peerPort } = all[isSticky ? 0 : connections++ % 2] as Replica;
-    const server = connect(peerPort, '127.0.0.1');
-    for (const socket of [client, server]) socket.on('error', () => client.destroy());
-    client.pipe(server).pipe(client);
-  });
+  const balancer = await new Relay(() => all[isSticky ? 0 : connections++ % 2]!.peerPort).open();
+  t.after(() => balancer.close());
+  const address = balancer.endpoint;
   for (const replica of all) {
     replica.start([`--join=${address}`, `--listen-peer-urls=${replica.peerUrl}`]);
   }

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { test, type TestContext } from 'node:test';
+import { Relay } from '../../support/relay.js';
 import { methods } from '../../support/wire/etcd-messages.js';
 import type { Decoded } from '../../support/wire/protobuf.js';
 import {
@@ -10,7 +11,6 @@ import {
   program,
   TEST_TIMEOUT_MS,
 } from './harness.js';
-import { Link } from './link.js';
 import { freePort } from './ports.js';
 
 const NAMES = ['m1', 'm2', 'm3'];
@@ -26,8 +26,8 @@ const options = {
 
 /** Three members that connect to each other over links. */
 async function clusterOverLinks(t: TestContext) {
-  const links = new Map<string, Link>();
-  for (const name of NAMES) links.set(name, new Link(await freePort()));
+  const links = new Map<string, Relay>();
+  for (const name of NAMES) links.set(name, new Relay(0, await freePort()));
   const urlOf = (name: string): string => `http://127.0.0.1:${links.get(name)?.port}`;
   t.after(() => links.forEach((link) => link.close()));
   const cluster = await Cluster.prepare({
@@ -35,7 +35,7 @@ async function clusterOverLinks(t: TestContext) {
     members: NAMES.length,
     electionTimeoutMs: ELECTION_TIMEOUT_MS,
     argsOf: ({ name, peer }) => {
-      (links.get(name) as Link).target = peer;
+      (links.get(name) as Relay).target = peer;
       const initialCluster = NAMES.map((memberName) => `${memberName}=${urlOf(memberName)}`).join();
       return ['--initial-advertise-peer-urls', urlOf(name), '--initial-cluster', initialCluster];
     },
@@ -122,7 +122,7 @@ test(
       await put(other, `key ${written}`, Buffer.alloc(MB, written));
     }
     const before = await sentBytes(leader, id);
-    (links.get(late.name) as Link).bytesPerSecond = SLOW;
+    (links.get(late.name) as Relay).bytesPerSecond = SLOW;
     late.start();
     await late.until('has caught up', async () => {
       const sent = (await sentBytes(leader, id)) - before;
@@ -179,9 +179,9 @@ test(
     await succeeds(follower, 'auth/user/revoke', { name: 'alice', role: 'root' }, root);
     assert.match(await addMember(alice), /permission denied/);
 
-    (links.get(leader.name) as Link).delayMs = 0;
-    (links.get(follower.name) as Link).delayMs = 0;
-    (links.get(other.name) as Link).delayMs = 500;
+    (links.get(leader.name) as Relay).delayMs = 0;
+    (links.get(follower.name) as Relay).delayMs = 0;
+    (links.get(other.name) as Relay).delayMs = 500;
     await succeeds(leader, 'auth/user/changepw', { name: 'bob', password: 'new' }, root);
     const { error = 'read' } = await post(other, 'kv/range', { key: 'a2V5' }, bob);
     assert.match(error, /auth store is old|invalid auth token/);

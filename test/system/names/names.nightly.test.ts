@@ -1,9 +1,7 @@
 import assert from 'node:assert/strict';
 import { lookup } from 'node:dns/promises';
-import { once } from 'node:events';
 import { mkdtempSync, readdirSync, readFileSync } from 'node:fs';
 import { createServer as createHttp2Server } from 'node:http2';
-import { connect, createServer, type Socket } from 'node:net';
 import { join } from 'node:path';
 import { test, type TestContext } from 'node:test';
 import type { PeerCertificate, TLSSocket } from 'node:tls';
@@ -12,6 +10,7 @@ import { createPeerSecret } from '../../../src/config/peer-secret.js';
 import { resolveHost } from '../../../src/lib/names.js';
 import { wrongOriginReason } from '../../../src/tls/peer-certificate.js';
 import { run } from '../../support/programs.js';
+import { Relay } from '../../support/relay.js';
 import { until } from '../../support/until.js';
 import { Running } from '../../unit/cli/processes.js';
 import { isInstalled, MemberProcess, TEST_TIMEOUT_MS } from '../cluster/harness.js';
@@ -68,16 +67,9 @@ async function exitCodeOf(program: Running): Promise<number | string | null> {
 
 /** Forwards the peer port from one address to another. Returns a function that resets. */
 async function forward(t: TestContext, from: string, to: string): Promise<() => void> {
-  const sockets: Socket[] = [];
-  const server = createServer({ noDelay: true }, (caller) => {
-    const member = connect({ host: to, port: 2380, noDelay: true });
-    caller.on('error', () => member.destroy()).pipe(member);
-    member.on('error', () => caller.destroy()).pipe(caller);
-    sockets.push(caller, member);
-  });
-  t.after(() => server.close());
-  await once(server.listen(2380, from), 'listening');
-  return () => sockets.splice(0).forEach((socket) => socket.destroy());
+  const relay = await new Relay(`${to}:2380`, 2380, from).open();
+  t.after(() => relay.close());
+  return () => relay.breakConnections();
 }
 
 scenario(

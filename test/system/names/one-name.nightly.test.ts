@@ -5,9 +5,9 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { connect } from '../../../src/client.js';
 import { RemoteClient } from '../../../src/etcd.js';
 import { shell } from '../../support/programs.js';
+import { loadBalancer } from '../../support/relay.js';
 import { until } from '../../support/until.js';
 import { isInstalled, MemberProcess, probe } from '../cluster/harness.js';
-import { loadBalancer } from '../cluster/load-balancer.js';
 import { enterSandbox, type Host, Sandbox } from './sandbox.js';
 
 /* A client has one endpoint for three members, and the member that it uses fails. */
@@ -79,7 +79,7 @@ for (const [fault, { begin, end }] of Object.entries(FAULTS)) {
           await lock.release();
           await coordinator.close();
           other.close();
-          await balancer.close();
+          balancer.close();
         });
 
         await begin();

@@ -5,11 +5,11 @@ import { getHeapCodeStatistics } from 'node:v8';
 import { Client } from '@grpc/grpc-js';
 import { GrpcChannel } from '../../../src/client/grpc-channel.js';
 import { type Coordinator, createCoordinator, RemoteClient } from '../../../src/etcd.js';
+import { loadBalancer } from '../../support/relay.js';
 import { until } from '../../support/until.js';
 import { bufferBytes, heapBytes } from '../../unit/api/heap.js';
 import { Log } from '../../unit/coordination/support.js';
 import { Cluster } from '../cluster/harness.js';
-import { loadBalancer } from '../cluster/load-balancer.js';
 
 /** Concurrent callers share the syncs of the disk, which makes the tests several times faster. */
 const CALLERS = 20;
@@ -54,9 +54,9 @@ export function repeat(times: number, cases: Cases, mayReconnect = false): void 
     test(`${title}, ${times} times`, async (t) => {
       const cluster = await Cluster.start({ program: 'raftkv', members: 1 });
       t.after(() => cluster.destroy());
-      const balancer = await loadBalancer(cluster.endpoints, (sent) =>
-        assert.ok(!sent.includes(GOAWAY), 'the connection has died'),
-      );
+      const balancer = await loadBalancer(cluster.endpoints);
+      balancer.onConnection = ({ caller }) =>
+        caller.on('data', (sent) => assert.ok(!sent.includes(GOAWAY), 'the connection has died'));
       // On a slow machine, a release can time out, and the client then looks for another member.
       const searches = countSearches(t);
       const slowSharedGets = countSlowSharedGets(t);
@@ -66,7 +66,7 @@ export function repeat(times: number, cases: Cases, mayReconnect = false): void 
         commandTimeoutMs: TIMEOUT_MS,
       });
       t.after(() => client.close());
-      t.after(balancer.close);
+      t.after(() => balancer.close());
       const logger = new Log();
       const coordinator = createCoordinator({ client, logger, defaultTimeoutMs: TIMEOUT_MS });
       const { signal } = new AbortController();
@@ -92,12 +92,12 @@ export function repeat(times: number, cases: Cases, mayReconnect = false): void 
       await until('no lease is left', () => areZero(cluster, GAUGES));
       assert.deepEqual(unexpectedLines(logger), []);
       await client.put('alive', '');
-      await until('one connection is open', () => balancer.sockets.size === 1);
+      await until('one connection is open', () => balancer.callers.size === 1);
       if (!mayReconnect && searches() === 0) {
         const idleResets = await maxIdleResets(cluster, performance.now() - startedAt);
         // A cancelled call is also reset if a stall delays its response.
         const resets = idleResets + slowSharedGets() + MAX_STALLS * CALLERS;
-        const replaced = balancer.accepted() - 1;
+        const replaced = balancer.accepted - 1;
         assert.ok(
           replaced <= resets / RESETS_PER_CONNECTION,
           `${replaced} new connections, but at most ${resets} expected resets`,

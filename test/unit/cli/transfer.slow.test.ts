@@ -1,12 +1,11 @@
 // The guide to `export` and `import`, with real processes.
 import assert from 'node:assert/strict';
-import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
-import { type AddressInfo, connect, createServer } from 'node:net';
 import { join } from 'node:path';
 import { test, type TestContext } from 'node:test';
 import { startNode } from '../../../src/index.js';
 import { missing, readProjectFile, stepsOf, workFolder } from '../../support/programs.js';
+import { Relay } from '../../support/relay.js';
 import { cannotCompare, Cluster } from '../../system/cluster/harness.js';
 import { freePort } from '../../system/cluster/ports.js';
 import { command } from './in-process.js';
@@ -118,16 +117,17 @@ test('an atomic import whose reply is lost says that it wrote all changes or non
   const node = await startNode({ name: 'n1', dataDir, listenClientUrls: ['http://127.0.0.1:0'] });
   t.after(() => node.close());
   await node.ready();
-  const proxy = createServer((near) => {
-    const far = connect(Number(new URL(node.clientUrls[0]!).port), '127.0.0.1');
-    let hasSeenWrite = false;
-    for (const socket of [near, far]) socket.on('error', () => undefined);
-    near.on('data', (bytes) => (hasSeenWrite ||= bytes.includes('imported'))).pipe(far);
-    far.on('data', (bytes) => (hasSeenWrite ? near.destroy() : near.write(bytes)));
-  });
+  const proxy = await new Relay(node.clientUrls[0]!).open();
   t.after(() => proxy.close());
-  await once(proxy.listen(0, '127.0.0.1'), 'listening');
-  const endpoints = `--endpoints=127.0.0.1:${(proxy.address() as AddressInfo).port}`;
+  proxy.onConnection = (connection) => {
+    let hasSeenWrite = false;
+    connection.passes = (bytes, from) => {
+      if (from === connection.caller) hasSeenWrite ||= bytes.includes('imported');
+      else if (hasSeenWrite) connection.caller.destroy();
+      return !connection.caller.destroyed;
+    };
+  };
+  const endpoints = `--endpoints=${proxy.endpoint}`;
 
   const input = '{"a": "imported", "b": "imported"}';
   const { code, stderr } = await command([endpoints, 'import', '-'], { input });

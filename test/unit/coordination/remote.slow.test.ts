@@ -1,8 +1,8 @@
 import { RemoteClient } from '../../../src/client/remote-client.js';
 import { createCoordinator } from '../../../src/coordination/coordinator.js';
 import { contract } from '../../support/contracts/contract.js';
+import { loadBalancer } from '../../support/relay.js';
 import { cannotCompare, Cluster, isInstalled, type Program } from '../../system/cluster/harness.js';
-import { loadBalancer } from '../../system/cluster/load-balancer.js';
 import { freePort } from '../../system/cluster/ports.js';
 import { Running } from '../cli/processes.js';
 
@@ -16,9 +16,9 @@ type Route = (cluster: Cluster) => Promise<string[]>;
 const directly: Route = async ({ endpoints }) => endpoints;
 
 const throughOneAddress: Route = async (cluster) => {
-  const { endpoint, close } = await loadBalancer(cluster.endpoints);
-  cluster.onDestroy(close);
-  return [endpoint];
+  const balancer = await loadBalancer(cluster.endpoints);
+  cluster.onDestroy(async () => balancer.close());
+  return [balancer.endpoint];
 };
 
 const throughProxy: Route = async (cluster) => {

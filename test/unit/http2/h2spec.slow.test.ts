@@ -1,10 +1,9 @@
 import assert from 'node:assert/strict';
 import { execFile, spawnSync } from 'node:child_process';
-import { once } from 'node:events';
-import { type AddressInfo, connect, createServer } from 'node:net';
 import { Transform } from 'node:stream';
 import { test } from 'node:test';
 import type { ServiceTable } from '../../../src/rpc/handlers.js';
+import { Relay } from '../../support/relay.js';
 import { atEnd, serve } from '../api/server.js';
 import { CONTINUATION, END_HEADERS, field, frame, HEADERS, PADDED, PREFACE } from './raw-client.js';
 
@@ -101,15 +100,12 @@ class GrpcCalls extends Transform {
 /** Starts a server, and the proxy in front of it. Returns the port of the proxy. */
 async function servedPort(): Promise<number> {
   const { server } = await serve({ table, maxConcurrentStreams: 100 });
-  const { port } = new URL(server.addresses[0] as string);
-  const proxy = createServer((client) => {
-    const upstream = connect(Number(port), '127.0.0.1');
-    for (const socket of [client, upstream]) socket.on('error', () => undefined);
-    client.pipe(new GrpcCalls()).pipe(upstream).pipe(client);
-  }).listen(0, '127.0.0.1');
+  const proxy = await new Relay(server.addresses[0] as string).open();
   atEnd(() => proxy.close());
-  await once(proxy, 'listening');
-  return (proxy.address() as AddressInfo).port;
+  proxy.onConnection = (connection) => {
+    connection.requests = connection.caller.pipe(new GrpcCalls());
+  };
+  return proxy.port;
 }
 
 const isInstalled = spawnSync('h2spec', ['--version'], { stdio: 'ignore' }).status === 0;

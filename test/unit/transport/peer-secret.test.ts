@@ -13,6 +13,7 @@ import { openTls, type PortTls } from '../../../src/tls/port-tls.js';
 import { dial, type PeerSecurity } from '../../../src/transport/dial.js';
 import { describeCluster } from '../../../src/transport/join.js';
 import { openPeerPort } from '../../../src/transport/server.js';
+import { Relay } from '../../support/relay.js';
 import { needs } from '../../support/systems.js';
 import { until } from '../../support/until.js';
 import { Authority } from '../tls/certificates.js';
@@ -262,22 +263,10 @@ test('rejects a listener that knows only the id of the key', async (t) => {
 /** Passes connections on to the port of `target`, and keeps what the caller has sent. */
 async function relay(t: TestContext, target: string) {
   const sent: Buffer[] = [];
-  const server = createServer((caller) => {
-    const listener = connect(Number(new URL(target).port), '127.0.0.1');
-    for (const [from, to] of [
-      [caller, listener],
-      [listener, caller],
-    ] as const) {
-      from.on('data', (bytes: Buffer) => {
-        if (from === caller) sent.push(bytes);
-        to.write(bytes);
-      });
-      from.on('error', () => undefined).on('close', () => to.destroy());
-    }
-  });
-  await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
-  t.after(() => server.close());
-  return { sent, port: (server.address() as AddressInfo).port };
+  const tap = await new Relay(target).open();
+  t.after(() => tap.close());
+  tap.onConnection = ({ caller }) => caller.on('data', (bytes: Buffer) => sent.push(bytes));
+  return { sent, port: tap.port };
 }
 
 const closed = (socket: Socket) =>

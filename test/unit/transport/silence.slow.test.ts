@@ -4,8 +4,8 @@ import { type AddressInfo, createServer } from 'node:net';
 import { test } from 'node:test';
 import { ServerConnection } from '../../../src/http2/server-connection.js';
 import { dial } from '../../../src/transport/dial.js';
+import { Relay } from '../../support/relay.js';
 import { until } from '../../support/until.js';
-import { lossyProxy } from './lossy-proxy.js';
 import { knowing, TestMember } from './member.js';
 import { PEER, sampleArgs } from './messages.js';
 
@@ -17,15 +17,22 @@ test(
   options,
   async (t) => {
     const peer = new TestMember(t, PEER);
-    const link = await lossyProxy(t, await peer.listen(knowing(ME)));
+    const link = await new Relay(await peer.listen(knowing(ME))).open();
+    t.after(() => link.close());
+    // Like a cut cable, it swallows everything and closes nothing.
+    let isCut = false;
+    link.onConnection = (connection) => {
+      const staysLost = isCut;
+      connection.passes = () => !isCut && !staysLost;
+    };
     const me = new TestMember(t, ME);
-    me.transport.setPeers([{ id: PEER, peerURLs: [link.url] }]);
+    me.transport.setPeers([{ id: PEER, peerURLs: [`http://${link.endpoint}`] }]);
     const ask = () => me.transport.readIndex(PEER, sampleArgs(ME).readIndex);
     assert.ok(await ask());
-    link.isCut = true;
+    isCut = true;
     assert.equal(await ask(), null);
     await until('the reason is logged', () => me.reasons.includes('the server does not respond'));
-    link.isCut = false;
+    isCut = false;
     await until('the peer replies', async () => (await ask()) !== null);
     assert.deepEqual(
       me.lines

@@ -1,8 +1,8 @@
 // Stands in for the DNS server and kube-proxy.
 import { randomInt } from 'node:crypto';
-import { connect, createServer } from 'node:net';
 import { API_ADDRESS, API_PORT, SERVICE_RANGE } from '../../../interop/kubernetes/api-server.js';
 import { shell } from '../../../support/programs.js';
+import { Relay } from '../../../support/relay.js';
 import { api, sandbox } from './cluster.js';
 import type { EndpointSlice, Service } from './objects.js';
 
@@ -70,16 +70,9 @@ function publish(): void {
 
 /** Passes each connection on to one of the addresses that `targets` returns. */
 function forward(address: string, port: number, targets: () => string[], targetPort: number): void {
-  createServer({ noDelay: true }, (client) => {
+  const choose = () => {
     const hosts = targets();
-    const host = hosts[randomInt(hosts.length || 1)];
-    if (host === undefined) {
-      client.destroy();
-      return;
-    }
-    const target = connect({ host, port: targetPort, noDelay: true });
-    client.on('error', () => target.destroy());
-    target.on('error', () => client.destroy());
-    client.pipe(target).pipe(client);
-  }).listen(port, address);
+    return hosts.length === 0 ? undefined : `${hosts[randomInt(hosts.length)]}:${targetPort}`;
+  };
+  void new Relay(choose, port, address).open();
 }
