@@ -1,9 +1,7 @@
 /* Keys and values. They are new in each run, so that no program can be tuned to them. */
 import { randomBytes, randomInt } from 'node:crypto';
 import { opPut, prefixEnd } from '../../src/etcd.js';
-import { type Api, each, type Setting, type Stored } from './task.js';
-
-export type Pair = readonly [key: string, value: string];
+import { type Api, each, type Pair, type Setting, type Stored } from './task.js';
 
 const WORDS = ['eu', 'orders', 'größe', 'feature-flags', '東京', 'v2', 'customer_accounts'];
 const TXN_PUTS = 100;

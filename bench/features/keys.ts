@@ -12,7 +12,6 @@ import {
   below,
   currentRevision,
   inTransactions,
-  type Pair,
   randomNames,
   randomPairs,
   randomText,
@@ -20,7 +19,16 @@ import {
   store,
   write,
 } from './data.js';
-import { type Api, countTrue, each, equalsSize, type Setting, task, type Watch } from './task.js';
+import {
+  type Api,
+  countTrue,
+  each,
+  equalsSize,
+  type Pair,
+  type Setting,
+  task,
+  type Watch,
+} from './task.js';
 
 const REVISIONS_PER_WATCH = 10;
 

@@ -4,9 +4,9 @@ import { stat, writeFile } from 'node:fs/promises';
 import type { Entry } from '../../src/client.js';
 import { KVService, MaintenanceService } from '../../src/etcd.js';
 import { sum } from '../contestants.js';
-import { below, currentRevision, type Pair, randomPairs, sorted } from './data.js';
+import { below, currentRevision, randomPairs, sorted } from './data.js';
 import { areStored, countEvents, countPuts, list } from './keys.js';
-import { equalsSize, type Run, type Setting, type Stored, task } from './task.js';
+import { equalsSize, type Pair, type Run, type Setting, type Stored, task } from './task.js';
 
 const { Defragment, HashKV, Snapshot } = MaintenanceService;
 const size = 3000;

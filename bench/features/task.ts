@@ -2,7 +2,6 @@
 import assert from 'node:assert/strict';
 import type { Client, ClusterClient, Coordinator, Login } from '../../src/etcd.js';
 import { repeat } from '../load.js';
-import type { Pair } from './data.js';
 
 /** The etcd API, as gRPC and JSON offer it. */
 export type Api = Pick<ClusterClient, Exclude<keyof Client, 'watch' | 'closed'> | 'receive'> & {
@@ -41,6 +40,8 @@ export interface Setting {
   /** Stores `size` keys, unless an earlier task of the group has done so. */
   readonly stored: () => Promise<Stored>;
 }
+
+export type Pair = readonly [key: string, value: string];
 
 export interface Stored {
   readonly prefix: string;
