@@ -93,7 +93,7 @@ export class Links {
     const travelMs = 0.05 + random.exponential(meanDelayMs);
     if (this.isCut(from, to) || isLost) return [];
     const overtakenMs = isOvertaken ? random.real(0, MAX_OVERTAKEN_MS) : 0;
-    const delayMs = this.delayMs(travelMs, overtakenMs, message);
+    const delayMs = this.delayMs?.(travelMs, overtakenMs, message) ?? travelMs + overtakenMs;
     if (!isDoubled) return [delayMs];
     const isReplayed = random.chance(replay);
     const againMs = isReplayed
@@ -102,8 +102,6 @@ export class Links {
     return [delayMs, delayMs + againMs];
   }
 
-  /** The delay of a message that arrives. A subclass can hold the message up for longer. */
-  protected delayMs(travelMs: number, overtakenMs: number, _message: Message): number {
-    return travelMs + overtakenMs;
-  }
+  /** Lets a subclass hold up a message that arrives. Returns its whole delay. */
+  protected delayMs?(travelMs: number, overtakenMs: number, message: Message): number;
 }
