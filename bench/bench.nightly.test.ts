@@ -6,15 +6,16 @@ import { setImmediate } from 'node:timers/promises';
 import { workFolder } from '../test/support/programs.js';
 import { executable } from '../test/unit/cli/raftkv.js';
 import { connectTo, Contestant, startCluster, withClusters } from './contestants.js';
-import { readResult, renderToolTable, toolMeasurement } from './etcd-tool.js';
+import { describeCommands, readResult, toolMeasurement } from './etcd-tool.js';
 import { measureFeatures, renderFeatures } from './features/main.js';
-import { measureFullLoad } from './full-load.js';
 import { always, median, repeat, send, storeReadKeys, WORKLOADS } from './load.js';
+import { measureOperations } from './operations.js';
 import { drawCurves } from './picture.js';
 import { renderResults } from './report.js';
-import { type GatherOptions, gatherRounds, runRounds } from './rounds.js';
+import { type ResultsFile, runRounds } from './rounds.js';
 
 const raftkv = (name = 'raftkv') => new Contestant(name, { program: 'raftkv' });
+const withoutPadding = (table: string) => table.replace(/\| (.*?) *(?= \|)/g, '| $1');
 
 test('repeat makes the given number of calls with the given concurrency', async () => {
   let inFlight = 0;
@@ -44,20 +45,26 @@ test('the table shows medians, and ratios within each round', () => {
   const [first, second] = [raftkv('first'), raftkv('second')];
   for (const value of [10, 40, 20, 30]) first.report('row', value);
   for (const value of [10, 10, 10, 10]) second.report('row', value);
-  assert.match(renderResults([first, second]), /row │ 25 \(10-40\) │ 10 +│ 2.5 \(1-4\)/);
+  assert.match(renderResults([first, second]), /row \| 25 \(10-40\) \| 10 +\| 2.5 \(1-4\)/);
 });
 
 test('rounds on a busy host are left out, unless no round was quiet', async () => {
   const measure = async (withheldPercents: number[]) => {
     const contestant = raftkv();
     const ticks = { used: 0, withheld: 0 };
-    const runRound = async (round: number) => {
+    let round = 0;
+    const runRound = async () => {
       ticks.used += 100 - withheldPercents[round]!;
       ticks.withheld += withheldPercents[round]!;
-      contestant.report('row', round);
+      contestant.report('row', round++);
     };
     const readTicks = () => [ticks.used, ticks.withheld];
-    const caption = await runRounds(withheldPercents.length, [contestant], runRound, readTicks);
+    const { caption } = await runRounds(
+      [{ name: 'load', measure: runRound }],
+      [contestant],
+      { count: withheldPercents.length },
+      readTicks,
+    );
     return [contestant.rows.get('row'), caption];
   };
   assert.deepEqual(await measure([0, 3, 2]), [
@@ -76,13 +83,18 @@ test('each contestant keeps its own values if the order changes between rounds',
   const runRound = async () => {
     for (const contestant of inTurn.reverse()) contestant.report('row', contestant === a ? 1 : 2);
   };
-  await runRounds(2, inTurn, runRound, () => [0, 0]);
+  await runRounds([{ name: 'load', measure: runRound }], inTurn, { count: 2 }, () => [0, 0]);
   assert.deepEqual(a.rows.get('row'), [1, 1]);
   assert.deepEqual(b.rows.get('row'), [2, 2]);
 });
 
+interface GatherOptions extends Partial<Omit<ResultsFile, 'path'>> {
+  count?: number;
+  file?: string;
+}
+
 /** Each round reports the share of the CPU time that the host has withheld from it. */
-async function gather(withheldPercents: number[], options: Partial<GatherOptions>) {
+async function gather(withheldPercents: number[], { count = 2, file, ...origin }: GatherOptions) {
   const contestants = [raftkv('a'), raftkv('b')];
   const ticks = { used: 0, withheld: 0 };
   const orders: string[] = [];
@@ -93,10 +105,12 @@ async function gather(withheldPercents: number[], options: Partial<GatherOptions
     ticks.withheld += percent;
     for (const contestant of inTurn) contestant.report('row', percent);
   };
-  const busyRows = await gatherRounds(
+  const saved =
+    file === undefined ? undefined : { path: file, setup: 'two cores', build: 'old', ...origin };
+  const { busyRows } = await runRounds(
     [{ name: 'load', measure }],
     contestants,
-    { count: 2, setup: 'two cores', build: 'old', ...options },
+    { count, repeatsBusy: true, file: saved },
     () => [ticks.used, ticks.withheld],
   );
   return { values: contestants[0]!.rows.get('row'), orders, busyRows: [...busyRows] };
@@ -152,18 +166,21 @@ test("the first run of etcd's tool is reported as new, and the third as warm", a
   const contestant = raftkv();
   const options = { tool, hasWarmUp: true, scale: 1, isSecure: false };
   await toolMeasurement('get-single', options).measure([contestant]);
+  const table = withoutPadding(renderResults([contestant]));
+  assert.match(table, /^\| get-single, new, per second \| 1 \| - \|$/m);
+  assert.match(table, /^\| get-single, warm, per second \| 3 \| - \|$/m);
   assert.equal(
-    renderToolTable([contestant], 1, new Set()).split('\n').at(-1),
-    '| gets of one key | `range foo --total=10000 --conns=1 --clients=1` | 1 | - | 3 | - |',
+    describeCommands(contestant, 1),
+    '- get-single: gets of one key, `range foo --total=10000 --conns=1 --clients=1`',
   );
 });
 
 test('the measurements report a figure for each row', async () => {
   const contestant = raftkv();
-  const timing = { turnMs: 20, turns: 1, settleMs: 0, leaderKills: 1 };
-  await measureFullLoad([contestant], timing, ['put', 'failover']);
+  const timing = { settleMs: 0, leaderKills: 1 };
+  await measureOperations([contestant], timing, ['failover']);
   for (const row of [
-    'put, random keys c10m100, per second',
+    'idle memory of a member, MiB',
     'leader killed to first acknowledged write, ms',
   ]) {
     assert.ok(median(contestant.rows.get(row) ?? []) > 0, row);
@@ -174,7 +191,7 @@ test('each feature is timed at two sizes through each of its interfaces', async 
   const contestants = [raftkv()];
   const selection = { only: [], scale: 0.01 };
   await measureFeatures(contestants, selection);
-  const table = renderFeatures(contestants, selection);
+  const table = withoutPadding(renderFeatures(contestants, selection));
   assert.match(table, /\| list 30 keys \| gRPC .*\n.*JSON.*\n.*command.*\n.*library.*\n.*embedded/);
   for (const row of table.split('---|\n')[1]!.split('\n')) {
     assert.match(row, /\| [\d,]+ \/ [\d,]+ \| {2}\| \d+\.\d \| [\d,]+ \/ [\d,]+ \|$/);
@@ -192,7 +209,7 @@ else process.exit(1);`;
   const contestants = [raftkv(), new Contestant('baseline', { program: 'raftkv' }, program)];
   const selection = { only: ['export', 'put # keys, gRPC'], scale: 0.01 };
   await measureFeatures(contestants, selection);
-  const [put, exported, ...others] = renderFeatures(contestants, selection)
+  const [put, exported, ...others] = withoutPadding(renderFeatures(contestants, selection))
     .split('---|\n')[1]!
     .split('\n')
     .map((row) => row.split(' | ')[3]);

@@ -59,16 +59,18 @@ ${renderResults(contestants)}`;
 }
 
 /** Gives each contestant a new member in each round. */
-function inRounds(
+async function inRounds(
   contestants: readonly Contestant[],
   rounds: number,
   measure: (runner: Runner) => Promise<void>,
 ): Promise<string> {
-  return runRounds(rounds, contestants, async (round) => {
-    for (const contestant of round % 2 === 0 ? contestants : contestants.toReversed()) {
+  const measureRound = async (inTurn: readonly Contestant[]) => {
+    for (const contestant of inTurn) {
       await withClusters([contestant], ([runner]) => measure(runner!), startMember);
     }
-  });
+  };
+  const measurement = { name: 'distance', measure: measureRound };
+  return (await runRounds([measurement], contestants, { count: rounds })).caption;
 }
 
 /** Returns the time of the task in ms, or Infinity if it fails. */

@@ -5,8 +5,8 @@ import { run } from '../test/support/programs.js';
 import { methods } from '../test/support/wire/etcd-messages.js';
 import { call, type Cluster } from '../test/system/cluster/harness.js';
 import { connectTo, type Contestant, cpuMs, startCluster, withClusters } from './contestants.js';
-import { median, repeat } from './load.js';
-import { formatNumber, ratios, summarize } from './report.js';
+import { repeat } from './load.js';
+import { formatNumber } from './report.js';
 import type { Measurement } from './rounds.js';
 import { enableUsers, startWithTls } from './secure.js';
 
@@ -154,14 +154,13 @@ export interface ToolOptions {
 
 /** What each run of a command on one cluster is reported as. The second run only warms it up. */
 const RUNS = ['new', undefined, 'warm'] as const;
-const STATES = RUNS.filter((state) => state !== undefined);
 /** Before each run, so that the members can finish their background work. */
 const SETTLE_MS = 1000;
 /** The watch commands wait forever for an event that is missing. */
 const TIMEOUT_MS = 600_000;
 
 /** The name under which the figure of a command is reported. */
-export function rowOf(name: CommandName, state: (typeof STATES)[number]): string {
+function rowOf(name: CommandName, state: NonNullable<(typeof RUNS)[number]>): string {
   const { isLatency }: Command = COMMANDS[name];
   return `${name}, ${state}, ${isLatency ? 'p99 ms' : 'per second'}`;
 }
@@ -256,32 +255,9 @@ export function readResult(output: string, { isLatency }: Pick<Command, 'isLaten
   return isLatency ? 1000 * value : value;
 }
 
-/**
- * A Markdown table with each command that has results.
- *
- * @param busyRows the rows that have no quiet round
- */
-export function renderToolTable(
-  contestants: readonly Contestant[],
-  scale: number,
-  busyRows: ReadonlySet<string>,
-): string {
-  const cellsOf = (row: string) => [
-    ...contestants.map(({ rows }) => formatNumber(median(rows.get(row) ?? []))),
-    summarize(ratios(contestants, row)) + (busyRows.has(row) ? ' BUSY' : ''),
-  ];
-  const columns = [...contestants.map(({ name }) => name), 'ratio'];
-  const head = [
-    'Per second',
-    'Command',
-    ...STATES.flatMap((state) => columns.map((column) => `${column}, ${state}`)),
-  ];
-  const measured = COMMAND_NAMES.filter((name) => contestants[0]!.rows.has(rowOf(name, 'new')));
-  const lines = measured.map((name) => [
-    COMMANDS[name].label,
-    `\`${argumentsOf(COMMANDS[name], scale)}\``,
-    ...STATES.flatMap((state) => cellsOf(rowOf(name, state))),
-  ]);
-  const toLine = (cells: readonly string[]) => `| ${cells.join(' | ')} |`;
-  return [toLine(head), `|${'---|'.repeat(head.length)}`, ...lines.map(toLine)].join('\n');
+/** A Markdown list that explains each command of which the contestant has results. */
+export function describeCommands({ rows }: Contestant, scale: number): string {
+  return COMMAND_NAMES.filter((name) => rows.has(rowOf(name, 'new')))
+    .map((name) => `- ${name}: ${COMMANDS[name].label}, \`${argumentsOf(COMMANDS[name], scale)}\``)
+    .join('\n');
 }

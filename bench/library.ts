@@ -2,14 +2,13 @@
 import { type ChildProcess, fork } from 'node:child_process';
 import { availableParallelism, loadavg } from 'node:os';
 import { join } from 'node:path';
-import Table from 'cli-table3';
 import { CACHE, missing, PROJECT, run, workFolder } from '../test/support/programs.js';
 import { isInstalled } from '../test/system/cluster/harness.js';
 import { freePort } from '../test/system/cluster/ports.js';
 import { Running } from '../test/unit/cli/processes.js';
 import { Contestant, startCluster } from './contestants.js';
 import { chooseBuilds } from './distance.js';
-import { summarize } from './report.js';
+import { renderTable, summarize } from './report.js';
 import { type Rows, runRounds } from './rounds.js';
 
 const REDIS_PACKAGES = ['ioredis@6.2.0', 'redlock@4.2.0'];
@@ -75,17 +74,16 @@ export async function measureLibraries(
       await application.answer();
       applications.set(name, application);
     }
-    const inTurn = [...applications.values()];
-    const runRound = async (): Promise<void> => {
-      inTurn.reverse();
+    const all = [...applications.values()];
+    const measure = async (inTurn: readonly Application[]): Promise<void> => {
       for (const load of LOADS) {
         for (const application of inTurn) {
           application.rows.set(load.column, [await application.measure(load, turnMs)]);
         }
       }
     };
-    for (let round = 0; round < WARM_UP_ROUNDS; round++) await runRound();
-    const caption = await runRounds(rounds, inTurn, runRound);
+    for (let round = 0; round < WARM_UP_ROUNDS; round++) await measure(all);
+    const { caption } = await runRounds([{ name: 'calls', measure }], all, { count: rounds });
     return `Node.js ${process.versions.node}, ${availableParallelism()} cores, load ${loadBefore}.
 One server each, every write synced. ${caption}
 Times are means with one call at a time, and rates are with ${CONCURRENCY} names at once.
@@ -141,13 +139,11 @@ async function startRedis(cleanups: Cleanups): Promise<string> {
 }
 
 function render(applications: ReadonlyMap<string, Application>): string {
-  const table = new Table({
-    head: ['', ...LOADS.map(({ column }) => column)],
-    style: { head: [], border: [], compact: true },
-  });
-  for (const [name, { rows }] of applications) {
-    table.push([name, ...Array.from(rows.values(), (values) => summarize(values))]);
-  }
+  const head = ['', ...LOADS.map(({ column }) => column)];
+  const table = Array.from(applications, ([name, { rows }]) => [
+    name,
+    ...Array.from(rows.values(), (values) => summarize(values)),
+  ]);
   const cell = (row: string, column: string) => applications.get(row)?.rows.get(column) ?? [];
   const ratio = (ours: number[], theirs: number[]) =>
     summarize(ours.map((value, round) => value / theirs[round]!));
@@ -156,11 +152,12 @@ function render(applications: ReadonlyMap<string, Application>): string {
       const toBaseline = (column: string) => ratio(cell(row, column), cell(row + BASELINE, column));
       table.push([`${row} / baseline`, ...LOADS.map(({ column }) => toBaseline(column))]);
     }
-    return table.toString();
+    return renderTable(head, table);
   }
   const toEtcd3 = (column: string) => ratio(cell(CLIENT_WITH_ETCD, column), cell(ETCD3, column));
   const toPut = ratio(cell(EMBEDDED, 'lock, ms'), cell(EMBEDDED, 'put, ms'));
-  return `${table.toString()}
+  return `${renderTable(head, table)}
+
 embedded, time of a lock / time of a put: ${toPut}, target at most 3
 raftkv/client / etcd3, time of a lock: ${toEtcd3('lock, ms')}, target at most 0.7
 raftkv/client / etcd3, rate of locks: ${toEtcd3('locks/s')}, target at least 1.7`;

@@ -57,29 +57,26 @@ export async function send(
 export interface Load {
   /** The duration of each call, in ms. */
   readonly latencies: number[];
-  readonly totalMs: number;
 }
 
 /**
- * Keeps `concurrency` calls in flight until `calls` have started or `ms` have passed, and waits for
+ * Keeps `concurrency` calls in flight until `calls` have started, and waits for
  * the last ones. Each of the concurrent loops passes its index to `call`.
  */
 export async function repeat(
-  { concurrency = 1, calls = Infinity, ms = Infinity },
+  { concurrency, calls }: { concurrency: number; calls: number },
   call: (index: number) => Promise<unknown>,
 ): Promise<Load> {
   const latencies: number[] = [];
-  const begunAt = performance.now();
   const loop = async (_: unknown, index: number): Promise<void> => {
-    for (let now = begunAt; now - begunAt < ms && calls-- > 0;) {
-      const startedAt = now;
+    while (calls-- > 0) {
+      const startedAt = performance.now();
       await call(index);
-      now = performance.now();
-      latencies.push(now - startedAt);
+      latencies.push(performance.now() - startedAt);
     }
   };
   await Promise.all(Array.from({ length: concurrency }, loop));
-  return { latencies, totalMs: performance.now() - begunAt };
+  return { latencies };
 }
 
 /** The value below which `part` of the values lie. */

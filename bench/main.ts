@@ -8,14 +8,14 @@ import { PROJECT } from '../test/support/programs.js';
 import { etcdRelease, isInstalled } from '../test/system/cluster/harness.js';
 import { Contestant } from './contestants.js';
 import { measureDistance } from './distance.js';
-import { COMMAND_NAMES, type CommandName, renderToolTable, toolMeasurement } from './etcd-tool.js';
+import { COMMAND_NAMES, type CommandName, describeCommands, toolMeasurement } from './etcd-tool.js';
 import { measureFeatures, renderFeatures } from './features/main.js';
-import { measureFullLoad } from './full-load.js';
 import { measureLibraries } from './library.js';
+import { measureOperations } from './operations.js';
 import { measureSpike } from './overload.js';
-import { drawCurves, drawPicture, PICTURED_COMMANDS } from './picture.js';
+import { drawCurves } from './picture.js';
 import { renderResults } from './report.js';
-import { gatherRounds, type Measurement, runRounds } from './rounds.js';
+import { type Measurement, type ResultsFile, runRounds } from './rounds.js';
 import { measureSteady } from './steady.js';
 
 /** From below the capacity of each program to far above it. */
@@ -27,11 +27,12 @@ const QUICK_SCALE = 0.02;
 const USAGE = `npm run bench -- [options]
 
 Loads a cluster of three members on this machine and one of etcd, if it is installed, in turns, and prints a table.
+By default it measures idle members, failover, restarts and memory. For throughput, use --tool.
 It leaves out each round in which the host withheld more than 2 % of the CPU time, unless no other round remains.
 
   --rounds N       rounds with new clusters (default 3)
   --quick          one round of short loads
-  --only TEXT      only rows that begin with this: put, memory, failover, restart; may be repeated
+  --only TEXT      only rows that begin with this: memory, failover, restart; may be repeated
   --alone          measure only raftkv
   --baseline DIR   compare with the build in another working tree instead of etcd
   --secret         compare members that have a peer secret with members that have none, instead of etcd
@@ -39,7 +40,7 @@ It leaves out each round in which the host withheld more than 2 % of the CPU tim
 Other loads:
   --tool FILE      full load from this program, which you build from tools/benchmark in etcd's repository.
                    Runs each command three times on a new cluster, and reports the first run as "new" and
-                   the third as "warm". Repeats busy rounds, and also prints a Markdown table
+                   the third as "warm". Repeats busy rounds
     --only TEXT      only commands that begin with this; may be repeated:
                      ${COMMAND_NAMES.slice(0, 7).join(', ')},
                      ${COMMAND_NAMES.slice(7).join(', ')}
@@ -47,7 +48,6 @@ Other loads:
     --secure         with TLS and users. Use it only with put, get and list
     --results FILE   keep the rounds in this file, measure only those that it lacks, and print all.
                      With --rounds 0, measure nothing
-    --picture FILE   some of the commands, and the steady load apart and on loopback, drawn as SVG
   --steady         the load of a small Kubernetes control plane, sent on schedule. Needs Go
     --updates N      updates per second (default 80)
     --minutes N      length of each measurement (default 1). Prints memory and disk each minute
@@ -59,7 +59,7 @@ Other loads:
     --seconds N      length of each spike (default 15)
     --picture FILE   the answered against the offered load, drawn as SVG
   --features       each feature through gRPC, JSON, the command line, the library and an embedded member, on
-                   one member, at a usual size and at ten times that. Prints Markdown; one round by default
+                   one member, at a usual size and at ten times that. One round by default
     --only TEXT      only rows whose "task, interface" contains this, with # for the size, such as
                      'get # keys, gRPC'; may be repeated. An unknown text lists the tasks
     --scale N        multiplies all sizes (default 1)
@@ -102,10 +102,11 @@ if (values.help) {
   console.log(USAGE);
   process.exit();
 }
-const needsTool =
-  values.new || values.results !== undefined || (values.picture !== undefined && !values.overload);
-if (needsTool && values.tool === undefined) {
-  throw new Error('--new, --results and --picture need --tool FILE: see --help');
+if ((values.new || values.results !== undefined) && values.tool === undefined) {
+  throw new Error('--new and --results need --tool FILE: see --help');
+}
+if (values.picture !== undefined && !values.overload) {
+  throw new Error('--picture needs --overload: see --help');
 }
 if (values.embedded) {
   for (const concurrency of ['1', '10']) {
@@ -131,8 +132,8 @@ if (values.library) {
 }
 
 const timing = values.quick
-  ? { turnMs: 500, turns: 2, settleMs: 1000, leaderKills: 1 }
-  : { turnMs: 500, turns: 8, settleMs: 10_000, leaderKills: 3 };
+  ? { settleMs: 1000, leaderKills: 1 }
+  : { settleMs: 10_000, leaderKills: 3 };
 const scale = values.quick ? QUICK_SCALE : 1;
 const steady = {
   updatesPerSecond: Number(values.updates),
@@ -172,14 +173,12 @@ async function runRound(inTurn: readonly Contestant[]): Promise<void> {
   } else if (values.features) {
     await measureFeatures(inTurn, features);
   } else {
-    await measureFullLoad(inTurn, timing, values.only);
+    await measureOperations(inTurn, timing, values.only);
   }
 }
 
 function chooseCommands(): CommandName[] {
-  if (values.only.length === 0) {
-    return values.picture === undefined ? COMMAND_NAMES : Object.values(PICTURED_COMMANDS);
-  }
+  if (values.only.length === 0) return COMMAND_NAMES;
   return values.only.flatMap((text) => {
     const names = COMMAND_NAMES.filter((name) => name.startsWith(text));
     if (names.length > 0) return names;
@@ -188,17 +187,9 @@ function chooseCommands(): CommandName[] {
 }
 
 function chooseMeasurements(): Measurement[] {
-  if (values.tool === undefined) return [{ name: 'overload', measure: runRound }];
+  if (values.tool === undefined) return [{ name: 'load', measure: runRound }];
   const options = { tool: values.tool, hasWarmUp: !values.new, scale, isSecure: values.secure };
-  const commands = chooseCommands().map((name) => toolMeasurement(name, options));
-  if (values.picture === undefined) return commands;
-  const steadyLoads = [0, 20].map((rttMs) => ({
-    name: `steady load, ${rttMs} ms apart`,
-    async measure(inTurn: readonly Contestant[]) {
-      for (const contestant of inTurn) await measureSteady([contestant], { ...steady, rttMs });
-    },
-  }));
-  return [...commands, ...steadyLoads];
+  return chooseCommands().map((name) => toolMeasurement(name, options));
 }
 
 const [loadBefore] = loadavg();
@@ -209,35 +200,24 @@ const machine =
   (contestants.some(({ name }) => name === 'etcd') ? ` etcd ${etcdRelease()}.` : '');
 const hardware = `${cpus()[0]?.model}, data in ${tmpdir()}`;
 
-function printResults(caption: string): void {
-  console.log(`${machine}
-${hardware}, load average before: ${loadBefore}
-${caption}
-${values.features ? renderFeatures(contestants, features) : renderResults(contestants)}`);
-}
-
-if (values.tool === undefined && values.picture === undefined) {
-  const caption = await runRounds(rounds, contestants, (round) =>
-    runRound(round % 2 === 0 ? contestants : contestants.toReversed()),
-  );
-  printResults(caption);
-} else {
+function resultsFile(path: string): ResultsFile {
   const names = contestants.map(({ name }) => name);
   const settings = JSON.stringify({ names, baseline: values.baseline, scale, steady });
   const program = readFileSync(resolve(PROJECT, 'dist/program/server.cjs'));
-  const busyRows = await gatherRounds(chooseMeasurements(), contestants, {
-    count: rounds,
-    file: values.results,
-    setup: `${machine} ${hardware}. ${settings}`,
-    build: createHash('sha256').update(program).digest('hex'),
-  });
-  const counts = [...contestants[0]!.rows.values()].map(({ length }) => length);
-  const count = [...new Set(counts)].sort((a, b) => a - b).join(' or ');
-  const exceptions = [...busyRows].map((row) => `\nOnly BUSY rounds: ${row}`);
-  printResults(`Medians of ${count} quiet round(s).${exceptions.join('')}`);
-  if (values.tool !== undefined) console.log(`\n${renderToolTable(contestants, scale, busyRows)}`);
-  if (values.picture !== undefined) {
-    const draw = values.overload ? drawCurves : drawPicture;
-    writeFileSync(values.picture, draw(contestants, { machine, busyRows }));
-  }
+  const build = createHash('sha256').update(program).digest('hex');
+  return { path, setup: `${machine} ${hardware}. ${settings}`, build };
+}
+
+const { caption, busyRows } = await runRounds(chooseMeasurements(), contestants, {
+  count: rounds,
+  repeatsBusy: values.tool !== undefined || values.picture !== undefined,
+  file: values.results === undefined ? undefined : resultsFile(values.results),
+});
+console.log(`${machine}
+${hardware}, load average before: ${loadBefore}
+${caption}
+${values.features ? renderFeatures(contestants, features) : renderResults(contestants)}`);
+if (values.tool !== undefined) console.log(`\n${describeCommands(contestants[0]!, scale)}`);
+if (values.picture !== undefined) {
+  writeFileSync(values.picture, drawCurves(contestants, { machine, busyRows }));
 }

@@ -1,38 +1,6 @@
 import type { Contestant } from './contestants.js';
-import { type CommandName, rowOf } from './etcd-tool.js';
 import { median } from './load.js';
 import { formatNumber } from './report.js';
-
-/** The commands of etcd's tool that the picture shows, by their labels. */
-export const PICTURED_COMMANDS = {
-  'puts, 1,000 clients': 'put-many',
-  'puts, one client': 'put-single',
-  'puts of 16 kB, 100 clients': 'put-16kb',
-  'gets of a key, 1,000 clients': 'get-many',
-  'lists of 100 kB, 100 clients': 'list-small',
-  'events to 1,000 watches': 'watch-events',
-} satisfies Record<string, CommandName>;
-
-/** For each section, the label of each row, and the name under which its values are reported. */
-const SECTIONS = {
-  'Load of a small Kubernetes control plane, members 20 ms apart (less is better)': {
-    'get, median ms': '20 ms apart: get, p50 ms',
-    'update, median ms': '20 ms apart: update, p50 ms',
-    'update, 99th percentile ms': '20 ms apart: update, p99 ms',
-    'delay of an event, median ms': '20 ms apart: event, p50 ms',
-  },
-  'The same load on loopback (less is better)': {
-    'get, median ms': '0 ms apart: get, p50 ms',
-    'get, 99th percentile ms': '0 ms apart: get, p99 ms',
-    'update, median ms': '0 ms apart: update, p50 ms',
-    'update, 99th percentile ms': '0 ms apart: update, p99 ms',
-    'CPU time of all members, s': '0 ms apart: CPU of all members, s',
-    'memory of a member, MiB': '0 ms apart: memory of the largest member, MiB',
-  },
-  "Full load per second: etcd's benchmark tool, new cluster (more is better)": Object.fromEntries(
-    Object.entries(PICTURED_COMMANDS).map(([label, name]) => [label, rowOf(name, 'new')]),
-  ),
-};
 
 /** The colors of the contestants. They can be told apart without color vision. */
 const COLORS = ['#0b62c4', '#a3acb5'];
@@ -41,9 +9,6 @@ const COLORS = ['#0b62c4', '#a3acb5'];
 const WIDTH = 640;
 const MARGIN = 16;
 const LINE = 30;
-const BAR_X = 200;
-const BAR_WIDTH = 290;
-const BAR_HEIGHT = 11;
 const PLOT_X = 60;
 const PLOT_WIDTH = 510;
 const PLOT_HEIGHT = 220;
@@ -70,23 +35,6 @@ function captionOf(contestants: readonly Contestant[], rows: readonly string[], 
   const count = fewest === most ? fewest : `${fewest} to ${most}`;
   const origin = most === 1 ? 'from one run' : `the median of ${count} runs`;
   return [source.machine, `Each figure is ${origin}. Every write is synced to disk.`];
-}
-
-/** An SVG image with the medians of all rounds. The longest bar of each row has the full width. */
-export function drawPicture(contestants: readonly Contestant[], source: Source): string {
-  const shapes: string[] = [];
-  let y = MARGIN;
-  for (const [title, rows] of Object.entries(SECTIONS)) {
-    shapes.push(`<text x="${MARGIN}" y="${y + MARGIN}" font-weight="bold">${title}</text>`);
-    y += LINE;
-    for (const [label, row] of Object.entries(rows)) {
-      shapes.push(`<text x="${MARGIN}" y="${y + MARGIN}">${label}</text>`);
-      shapes.push(...drawBars(contestants, row, y));
-      y += LINE;
-    }
-  }
-  const drawn = Object.values(SECTIONS).flatMap((rows) => Object.values<string>(rows));
-  return toSvg(shapes, y, captionOf(contestants, drawn, source));
 }
 
 /** An SVG image of the answered against the offered load. A vertical bar spans all rounds. */
@@ -144,17 +92,4 @@ function toSvg(shapes: readonly string[], y: number, caption: readonly string[])
     ...lines,
     '</svg>\n',
   ].join('\n');
-}
-
-function drawBars(contestants: readonly Contestant[], row: string, y: number): string[] {
-  const values = contestants.map(({ rows }) => median(rows.get(row) ?? []));
-  return values.flatMap((value, index) => {
-    const top = y + index * (BAR_HEIGHT + 1);
-    const width = Math.round((BAR_WIDTH * value) / Math.max(...values));
-    const text = `${contestants[index]!.name} ${formatNumber(value)}`;
-    return [
-      `<rect x="${BAR_X}" y="${top}" width="${width}" height="${BAR_HEIGHT}" fill="${COLORS[index]}"/>`,
-      `<text x="${BAR_X + width + 5}" y="${top + BAR_HEIGHT - 1}" font-size="11">${text}</text>`,
-    ];
-  });
 }

@@ -1,4 +1,3 @@
-import Table from 'cli-table3';
 import type { Contestant } from './contestants.js';
 import { median } from './load.js';
 
@@ -18,23 +17,30 @@ export function summarize(values: readonly number[] = []): string {
  * Divides the first contestant by the second within each round, because results of different rounds
  * are not comparable.
  */
-export function ratios([first, second]: readonly Contestant[], row: string): number[] {
+function ratios([first, second]: readonly Contestant[], row: string): number[] {
   const [ours, theirs] = [first!.rows.get(row) ?? [], second?.rows.get(row) ?? []];
   return theirs.map((value, round) => ours[round]! / value).filter(Number.isFinite);
 }
 
+/** A Markdown table. Its columns are aligned, so that it is also easy to read in a terminal. */
+export function renderTable(head: readonly string[], rows: readonly (readonly string[])[]): string {
+  const widths = head.map((_, column) =>
+    Math.max(...[head, ...rows].map((cells) => cells[column]!.length)),
+  );
+  const toLine = (cells: readonly string[]) =>
+    `| ${cells.map((cell, column) => cell.padEnd(widths[column]!)).join(' | ')} |`;
+  const rule = `|${widths.map((width) => '-'.repeat(width + 2)).join('|')}|`;
+  return [toLine(head), rule, ...rows.map(toLine)].join('\n');
+}
+
 /** A table with the results of all rounds. */
 export function renderResults(contestants: readonly Contestant[]): string {
-  const table = new Table({
-    head: ['', ...contestants.map(({ name }) => name), 'ratio'],
-    style: { head: [], border: [], compact: true },
-  });
-  for (const row of contestants[0]!.rows.keys()) {
-    table.push([
+  return renderTable(
+    ['', ...contestants.map(({ name }) => name), 'ratio'],
+    Array.from(contestants[0]!.rows.keys(), (row) => [
       row,
       ...contestants.map(({ rows }) => summarize(rows.get(row))),
       summarize(ratios(contestants, row)),
-    ]);
-  }
-  return table.toString();
+    ]),
+  );
 }

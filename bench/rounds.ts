@@ -10,7 +10,10 @@ const MAX_WITHHELD_PERCENT = 2;
 /** The ticks of all cores in each state. The last state is the time that the host has withheld. */
 const readCoreTicks = () => readProc('stat').split(/\s+/).slice(1, 9).map(Number);
 
-type Results = readonly { readonly rows: Rows }[];
+/** Collects the values of one program or library. */
+interface Result {
+  readonly rows: Rows;
+}
 
 interface Round {
   readonly isBusy: boolean;
@@ -21,7 +24,7 @@ interface Round {
 
 async function runRound(
   title: string,
-  results: Results,
+  results: readonly Result[],
   measure: () => Promise<void>,
   readTicks: () => number[],
 ): Promise<Round> {
@@ -44,7 +47,7 @@ function quietOrAll<T extends Round>(rounds: readonly T[]): readonly T[] {
 }
 
 /** Replaces the values in `results` with those of `rounds`. */
-function fill(results: Results, rounds: readonly Round[]): void {
+function fill(results: readonly Result[], rounds: readonly Round[]): void {
   for (const [index, { rows }] of results.entries()) {
     rows.clear();
     for (const [row, values] of rounds.flatMap(({ tables }) => tables[index]!)) {
@@ -53,37 +56,11 @@ function fill(results: Results, rounds: readonly Round[]): void {
   }
 }
 
-/**
- * Runs the rounds of a benchmark. Afterwards, `results` hold the values of the quiet rounds, or of
- * all rounds if none was quiet. Resolves to a caption that says which.
- *
- * @param measure adds the values of one round to `results`
- */
-export async function runRounds(
-  count: number,
-  results: Results,
-  measure: (round: number) => Promise<void>,
-  readTicks = readCoreTicks,
-): Promise<string> {
-  // The tables of a round are matched by their places, and `measure` may reorder `results`.
-  const inOrder = [...results];
-  const rounds = [];
-  for (let round = 0; round < count; round++) {
-    const title = `round ${round + 1} of ${count}`;
-    rounds.push(await runRound(title, inOrder, () => measure(round), readTicks));
-  }
-  const kept = quietOrAll(rounds);
-  fill(inOrder, kept);
-  const kind = rounds.some(isQuiet) ? 'round(s)' : 'BUSY round(s)';
-  const withheld = rounds.map((round) => round.withheld).join(', ');
-  return `Medians of ${kept.length} ${kind}. CPU time withheld: ${withheld}.`;
-}
-
-/** A part of a long benchmark. It has its own rounds, so that a busy minute spoils only one. */
-export interface Measurement {
+/** A part of a benchmark. It has its own rounds, so that a busy minute spoils only one. */
+export interface Measurement<T = Contestant> {
   readonly name: string;
   /** Measures one round, with the contestants in the given order. */
-  readonly measure: (inTurn: readonly Contestant[]) => Promise<void>;
+  readonly measure: (inTurn: readonly T[]) => Promise<void>;
 }
 
 /** The rounds of earlier runs. */
@@ -93,42 +70,49 @@ interface Saved {
   readonly rounds: (Round & { readonly name: string; readonly isReversed: boolean })[];
 }
 
-export interface GatherOptions extends Omit<Saved, 'rounds'> {
-  /** The number of quiet rounds that each measurement needs. */
-  readonly count: number;
-  /** Keeps the rounds between runs. All of them must have the same `setup` and `build`. */
-  readonly file?: string | undefined;
+/** Keeps the rounds between runs. All of them must have the same `setup` and `build`. */
+export interface ResultsFile extends Omit<Saved, 'rounds'> {
+  readonly path: string;
 }
 
-/** For each quiet round that is needed, a run tries at most this many. */
+export interface RoundOptions {
+  /** The number of rounds of each measurement. */
+  readonly count: number;
+  /** Whether only quiet rounds count, so that a busy one is repeated. */
+  readonly repeatsBusy?: boolean;
+  readonly file?: ResultsFile | undefined;
+}
+
+/** For each quiet round that is needed, a run that repeats busy ones tries at most this many. */
 const ATTEMPTS = 2;
 
 /**
- * Repeats each measurement until it has enough quiet rounds. Afterwards, the contestants hold the
- * values of these rounds, and of the others in the file. Resolves to the rows that have no quiet
- * round, and therefore hold the values of busy ones.
+ * Runs the rounds of each measurement. Afterwards, `results` hold the values of the quiet rounds,
+ * including those in the file. Resolves to a caption that describes the rounds, and to the rows
+ * that have no quiet round, and therefore hold the values of busy ones.
  */
-export async function gatherRounds(
-  measurements: readonly Measurement[],
-  contestants: readonly Contestant[],
-  options: GatherOptions,
+export async function runRounds<T extends Result>(
+  measurements: readonly Measurement<T>[],
+  results: readonly T[],
+  { count, repeatsBusy = false, file }: RoundOptions,
   readTicks = readCoreTicks,
-): Promise<Set<string>> {
-  const { count, file } = options;
-  const saved = readSaved(options);
-  const { rounds } = saved;
+): Promise<{ caption: string; busyRows: Set<string> }> {
+  // The tables of a round are matched by their places, and `measure` may reorder `results`.
+  const inOrder = [...results];
+  const saved = file && readSaved(file, count);
+  const rounds = saved?.rounds ?? [];
   for (const { name, measure } of measurements) {
     for (let attempt = 0; attempt < ATTEMPTS * count; attempt++) {
       const earlier = rounds.filter((round) => round.name === name);
-      const done = earlier.filter(isQuiet).length;
+      const done = (repeatsBusy ? earlier.filter(isQuiet) : earlier).length;
       if (done >= count) break;
       // The order alternates among the rounds that count.
       const isReversed = quietOrAll(earlier).at(-1)?.isReversed === false;
-      const inTurn = isReversed ? contestants.toReversed() : contestants;
+      const inTurn = isReversed ? inOrder.toReversed() : inOrder;
       const title = `${name}, round ${done + 1} of ${count}`;
-      const round = await runRound(title, contestants, () => measure(inTurn), readTicks);
+      const round = await runRound(title, inOrder, () => measure(inTurn), readTicks);
       rounds.push({ ...round, name, isReversed });
-      if (file !== undefined) writeFileSync(file, JSON.stringify(saved));
+      if (file !== undefined) writeFileSync(file.path, JSON.stringify(saved));
     }
   }
 
@@ -140,19 +124,28 @@ export async function gatherRounds(
     tables: round.tables.map((table) => table.filter(([row]) => busyRows.has(row))),
   });
   const kept = rounds.map((round) => (round.isBusy ? withBusyRowsOnly(round) : round));
-  fill(contestants, kept);
-  return busyRows;
+  fill(inOrder, kept);
+  return { caption: captionOf(rounds, inOrder[0]!, busyRows), busyRows };
 }
 
-function readSaved({ file, count, setup, build }: GatherOptions): Saved {
-  if (file === undefined || !existsSync(file)) return { setup, build, rounds: [] };
-  const saved = JSON.parse(readFileSync(file, 'utf8')) as Saved;
+function captionOf(rounds: readonly Round[], { rows }: Result, busyRows: Set<string>): string {
+  const counts = new Set(Array.from(rows.values(), ({ length }) => length));
+  const count = [...counts].sort((a, b) => a - b).join(' or ');
+  const withheld = `CPU time withheld: ${rounds.map((round) => round.withheld).join(', ')}.`;
+  if (!rounds.some(isQuiet)) return `Medians of ${count} BUSY round(s). ${withheld}`;
+  const exceptions = [...busyRows].map((row) => `\nOnly BUSY rounds: ${row}`);
+  return `Medians of ${count} round(s). ${withheld}${exceptions.join('')}`;
+}
+
+function readSaved({ path, setup, build }: ResultsFile, count: number): Saved {
+  if (!existsSync(path)) return { setup, build, rounds: [] };
+  const saved = JSON.parse(readFileSync(path, 'utf8')) as Saved;
   if (saved.setup !== setup) {
-    throw new Error(`${file} has results of\n${saved.setup}\nnot of\n${setup}\nUse another file.`);
+    throw new Error(`${path} has results of\n${saved.setup}\nnot of\n${setup}\nUse another file.`);
   }
   if (saved.build !== build && count > 0) {
     throw new Error(
-      `${file} has results of another build: use another file, or print them with --rounds 0`,
+      `${path} has results of another build: use another file, or print them with --rounds 0`,
     );
   }
   return saved;

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { PROJECT } from '../../test/support/programs.js';
 import type { Contestant } from '../contestants.js';
 import { median } from '../load.js';
-import { formatNumber } from '../report.js';
+import { formatNumber, renderTable } from '../report.js';
 import { type Build, type InterfaceName, PARTS } from './interfaces.js';
 import { KEY_TASKS } from './keys.js';
 import { RECIPE_TASKS } from './recipes.js';
@@ -100,7 +100,7 @@ async function measure(contestant: Contestant, order: Order): Promise<void> {
 export function renderFeatures(contestants: readonly Contestant[], selection: Selection): string {
   const [own, other] = contestants as [Contestant, Contestant?];
   const head = ['Task', 'Interface', 'ms', `${other?.name ?? 'etcd'}, ms`, 'Growth', 'Added MiB'];
-  const lines = [`| ${head.join(' | ')} |`, `${'|---'.repeat(head.length)}|`];
+  const rows: string[][] = [];
   for (const task of GROUPS.flat()) {
     let title = task.name.replace('#', sizeOf(task, selection.scale).toLocaleString('en'));
     for (const through of INTERFACES.filter((name) => isRow(task, name, selection))) {
@@ -111,16 +111,14 @@ export function renderFeatures(contestants: readonly Contestant[], selection: Se
       const [usualMs = NaN, largeMs = NaN] = medians(own, 'ms');
       const times = [own, other].map((contestant) => pair(medians(contestant, 'ms')));
       const growth = (largeMs / usualMs).toFixed(1);
-      lines.push(
-        `| ${[title, through, ...times, growth, pair(medians(own, 'MiB'))].join(' | ')} |`,
-      );
+      rows.push([title, through, ...times, growth, pair(medians(own, 'MiB'))]);
       title = '';
     }
   }
   return `Two figures are for the given size, and for ${GROWTH} times that. "Growth" is the ratio of the two times.
 "Added MiB" is how far the resident memory of the member and its client has risen during the task.
 
-${lines.join('\n')}`;
+${renderTable(head, rows)}`;
 }
 
 function pair(values: readonly number[]): string {

@@ -1,3 +1,4 @@
+/* What an operator sees besides throughput: idle members, failover, restarts and memory. */
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { methods } from '../test/support/wire/etcd-messages.js';
@@ -14,12 +15,9 @@ import {
   sum,
   withClusters,
 } from './contestants.js';
-import { type Load, median, percentile, repeat, send, storeReadKeys, WORKLOADS } from './load.js';
+import { median, repeat, send, storeReadKeys, WORKLOADS } from './load.js';
 
 export interface Timing {
-  /** The length of a turn, and of the warm-up before the first one. */
-  readonly turnMs: number;
-  readonly turns: number;
   /** Time for new clusters to come to rest, and then to measure them idle. */
   readonly settleMs: number;
   readonly leaderKills: number;
@@ -37,27 +35,26 @@ type WorkloadName = keyof typeof WORKLOADS;
 const SHAPES = { c10m100: [10, 100], c10m10: [10, 10] } as const;
 type Shape = keyof typeof SHAPES;
 
-const PUT_ROW = 'put, random keys c10m100';
 /** The requests per second during the restart of a follower, by the name of the measurement. */
 const RESTARTS = {
   [`restart of a follower at ${RESTART_RATE} requests/s`]: RESTART_RATE,
   'restart of a follower at full load': Infinity,
 };
-const NAMES = [PUT_ROW, 'failover', ...Object.keys(RESTARTS), 'memory'];
+const NAMES = ['failover', ...Object.keys(RESTARTS), 'memory'];
 
 /**
  * Runs each measurement once. The clusters of all contestants run at the same time and take turns.
  *
  * @param only beginnings of the names of the measurements to run. Empty: all
  */
-export async function measureFullLoad(
+export async function measureOperations(
   contestants: readonly Contestant[],
   timing: Timing,
   only: readonly string[],
 ): Promise<void> {
   const unknown = only.find((prefix) => !NAMES.some((name) => name.startsWith(prefix)));
   if (unknown !== undefined) {
-    throw new Error(`--only ${unknown}: use put, memory, failover or restart`);
+    throw new Error(`--only ${unknown}: use memory, failover or restart. For puts, use --tool`);
   }
   const isWanted = (name: string) =>
     only.length === 0 || only.some((prefix) => name.startsWith(prefix));
@@ -72,7 +69,6 @@ export async function measureFullLoad(
 
   await withKeys(async (runners) => {
     await measureIdle(runners, timing);
-    if (isWanted(PUT_ROW)) await measurePuts(runners, timing);
     if (!isWanted('failover')) return;
     for (const [contestant, times] of await inTurns(runners, timing.leaderKills, killLeader)) {
       contestant.report('leader killed to first acknowledged write, ms', median(times));
@@ -100,42 +96,19 @@ async function run(
   cluster: Cluster,
   name: WorkloadName,
   shape: Shape,
-  limit: { calls?: number; ms?: number },
-): Promise<Load> {
+  calls: number,
+): Promise<void> {
   const [count, inFlight] = SHAPES[shape];
   const leader = await cluster.leader();
   const revision = async () =>
     Number(((await ask(cluster, methods.range, { key: 'x' }))['header'] as Decoded)['revision']);
   const before = await revision();
   const connections = await Promise.all(Array.from({ length: count }, () => connectTo(leader)));
-  const load = await repeat({ concurrency: count * inFlight, ...limit }, (index) =>
+  const load = await repeat({ concurrency: count * inFlight, calls }, (index) =>
     send(connections[index % count]!, WORKLOADS[name]),
   );
   for (const connection of connections) connection.close();
   assert.equal((await revision()) - before, name === 'put' ? load.latencies.length : 0);
-  return load;
-}
-
-async function measurePuts(runners: readonly Runner[], { turns, turnMs }: Timing): Promise<void> {
-  const runFor = (cluster: Cluster, ms: number) => run(cluster, 'put', 'c10m100', { ms });
-  const results = await inTurns(runners, turns, async (cluster, turn) => {
-    await runFor(cluster, turn === 0 ? 2 * turnMs : turnMs / 4);
-    const before = cpuMs(cluster);
-    const load = await runFor(cluster, turnMs);
-    return { ...load, usedMs: cpuMs(cluster) - before };
-  });
-  for (const [contestant, loads] of results) {
-    const latencies = loads.flatMap((load) => load.latencies);
-    const thousands = latencies.length / 1000;
-    const seconds = sum(loads.map(({ totalMs }) => totalMs)) / 1000;
-    contestant.report(`${PUT_ROW}, per second`, latencies.length / seconds);
-    contestant.report(`${PUT_ROW}, p50 ms`, median(latencies));
-    contestant.report(`${PUT_ROW}, p99 ms`, percentile(latencies, 0.99));
-    contestant.report(
-      `${PUT_ROW}, CPU ms/1000`,
-      sum(loads.map(({ usedMs }) => usedMs)) / thousands,
-    );
-  }
 }
 
 async function measureIdle(runners: readonly Runner[], { settleMs }: Timing): Promise<void> {
@@ -155,8 +128,8 @@ async function measureIdle(runners: readonly Runner[], { settleMs }: Timing): Pr
 async function measureMemory(runners: readonly Runner[]): Promise<void> {
   for (const { contestant, cluster } of runners) {
     const leader = await cluster.leader();
-    await run(cluster, 'range', 'c10m10', { calls: 120_000 });
-    await run(cluster, 'put', 'c10m10', { calls: 122_000 });
+    await run(cluster, 'range', 'c10m10', 120_000);
+    await run(cluster, 'put', 'c10m10', 122_000);
     contestant.report('memory of the leader after the load, MiB', residentMebibytes(leader));
     await sleep(REST_MS);
     contestant.report('memory of the leader a minute later, MiB', residentMebibytes(leader));
@@ -191,7 +164,7 @@ async function killLeader(cluster: Cluster): Promise<number> {
  * the time from its start until it answers a linearizable read.
  */
 async function restartFollower(cluster: Cluster, perSecond: number) {
-  await run(cluster, 'put', 'c10m100', { calls: 100_000 });
+  await run(cluster, 'put', 'c10m100', 100_000);
   const follower = (await cluster.followers())[0]!;
   const others = cluster.members.filter((member) => member !== follower);
   const connections = await Promise.all(others.map(connectTo));
