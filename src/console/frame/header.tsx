@@ -4,7 +4,7 @@ import { colorFor, leader, liveCluster, nameOf, titleFor, verdict } from '../dat
 import { drafts } from '../data/drafts.js';
 import { count } from '../data/format.js';
 import { loginReason, logOut, user } from '../data/session.js';
-import { closeDialog, openDialog } from '../parts/dialog.js';
+import { closeDialog, showDialog } from '../parts/dialog.js';
 import { KeyLink } from '../parts/elements.js';
 import { useLive } from '../parts/hooks.js';
 import { Link, linkTo, page } from '../router.js';
@@ -65,7 +65,7 @@ function ClusterState() {
 function UnsavedButton() {
   const unsaved = drafts.value.count;
   if (unsaved === 0) return null;
-  const open = () => (openDialog.value = { title: 'Unsaved changes', children: <UnsavedList /> });
+  const open = () => showDialog('Unsaved changes', <UnsavedList />);
   return (
     <button class="unsaved" onClick={open}>
       {count(unsaved, 'draft')}

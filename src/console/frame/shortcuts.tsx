@@ -1,5 +1,5 @@
 import { loginReason } from '../data/session.js';
-import { openDialog } from '../parts/dialog.js';
+import { openDialog, showDialog } from '../parts/dialog.js';
 import { navigate } from '../router.js';
 import { linkToPage, PAGES } from './pages.js';
 
@@ -55,7 +55,7 @@ export function handleShortcut(event: KeyboardEvent): void {
   }
   const element = elementFor(key);
   const chosen = PAGES[Number(key) - 1];
-  if (key === '?') openDialog.value = { title: 'Keyboard shortcuts', children: <Shortcuts /> };
+  if (key === '?') showDialog('Keyboard shortcuts', <Shortcuts />);
   else if (element instanceof HTMLButtonElement) element.click();
   else if (element) element.focus();
   else if (chosen) navigate(linkToPage(chosen.name));

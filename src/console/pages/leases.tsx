@@ -12,7 +12,7 @@ import {
   revokeLease,
 } from '../data/leases.js';
 import { ALL_KEYS } from '../data/ranges.js';
-import { DialogForm, openDialog } from '../parts/dialog.js';
+import { DialogForm, showDialog } from '../parts/dialog.js';
 import { KeyLink, Paged, ScopeNote, SearchField } from '../parts/elements.js';
 import { Loading, StaleNotice } from '../parts/freshness.js';
 import { useLive, useRead, useReadOnce } from '../parts/hooks.js';
@@ -40,7 +40,7 @@ export function LeasesPage() {
 /** The keys of all leases are read only for a search, because that is expensive. */
 function AllLeases() {
   const search = parameter('search').trim();
-  const reading = useRead(readLeaseIds, []);
+  const reading = useRead(readLeaseIds);
   const ids = reading.value;
   if (!ids) return <Loading {...reading} />;
   const exact = ids.filter((id) => id === search || hexId(id) === withoutZeros(search));
@@ -131,8 +131,9 @@ function LeaseRow({ id, readableKeys }: LeaseRowProps) {
   const hasHiddenKeys = lease?.keys === null;
   const mayRevoke = keys.length > 0 ? keys.every((key) => mayEdit(key)) : mayEdit(ALL_KEYS);
   const first = keyToShow(keys);
-  const showKeys = (): void => {
-    const children = (
+  const showKeys = () =>
+    showDialog(
+      `Keys of lease ${hexId(id)}`,
       <div class="action">
         {hasHiddenKeys && (
           <p class="notice">
@@ -140,13 +141,9 @@ function LeaseRow({ id, readableKeys }: LeaseRowProps) {
           </p>
         )}
         {hasHiddenKeys ? <KeyList keys={keys} /> : <AllKeys id={id} />}
-      </div>
+      </div>,
     );
-    openDialog.value = { title: `Keys of lease ${hexId(id)}`, children };
-  };
-  const askToRevoke = (): void => {
-    openDialog.value = { title: `Revoke lease ${hexId(id)}`, children: <Revoke id={id} /> };
-  };
+  const askToRevoke = () => showDialog(`Revoke lease ${hexId(id)}`, <Revoke id={id} />);
   return (
     <div role="listitem" class="lease" style={{ height: `${ROW_HEIGHT}px` }}>
       <code>{hexId(id)}</code>
@@ -224,15 +221,11 @@ function AllKeys({ id }: { readonly id: string }) {
 
 function KeyList({ keys }: { readonly keys: readonly Bytes[] }) {
   return (
-    <Paged items={keys} step={KEYS_PER_STEP}>
-      {(shown) => (
-        <ul class="plain">
-          {shown.map((key) => (
-            <li key={key}>
-              <KeyLink path={key} />
-            </li>
-          ))}
-        </ul>
+    <Paged items={keys} step={KEYS_PER_STEP} list={{ class: 'plain' }}>
+      {(key) => (
+        <li key={key}>
+          <KeyLink path={key} />
+        </li>
       )}
     </Paged>
   );

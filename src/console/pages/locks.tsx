@@ -49,7 +49,7 @@ function Everything() {
       <StaleNotice {...reading} />
       {queues.length === 0 && <p class="muted">No locks or elections were found.</p>}
       <Paged items={queues} step={QUEUES_PER_STEP}>
-        {(shown) => shown.map((queue) => <QueueCard key={queue.kind + queue.name} {...queue} />)}
+        {(queue) => <QueueCard key={queue.kind + queue.name} {...queue} />}
       </Paged>
       <Services services={services} />
     </>
@@ -57,14 +57,14 @@ function Everything() {
 }
 
 /** For each kind of queue, its tag and what an active participant does. */
-const WORDS: Readonly<Record<Kind, { readonly tag: string; readonly active: string }>> = {
-  lock: { tag: 'lock', active: 'holds the lock' },
-  semaphore: { tag: 'semaphore', active: 'holds a permit' },
-  'read-write lock': { tag: 'read-write lock', active: 'holds the lock' },
-  election: { tag: 'election', active: 'leads' },
-  once: { tag: 'once', active: 'runs the work' },
-  job: { tag: 'job', active: 'runs the job' },
-  unknown: { tag: 'services or election', active: '' },
+const ACTIVE: Readonly<Record<Kind, string>> = {
+  lock: 'holds the lock',
+  semaphore: 'holds a permit',
+  'read-write lock': 'holds the lock',
+  election: 'leads',
+  once: 'runs the work',
+  job: 'runs the job',
+  unknown: '',
 };
 
 function QueueCard({ name, kind, participants }: Queue) {
@@ -72,7 +72,7 @@ function QueueCard({ name, kind, participants }: Queue) {
     <article class="card">
       <header>
         <h3>{inOrder(showKeyStart(name))}</h3>
-        <span class="tag">{WORDS[kind].tag}</span>
+        <span class="tag">{kind === 'unknown' ? 'services or election' : kind}</span>
       </header>
       {kind === 'unknown' && (
         <p class="muted">
@@ -80,21 +80,15 @@ function QueueCard({ name, kind, participants }: Queue) {
           console cannot tell which these are. In an election, the first one leads.
         </p>
       )}
-      <Paged items={participants} step={PARTICIPANTS_PER_STEP}>
-        {(shown) => (
-          <ol class="queue">
-            {shown.map((participant) => (
-              <ParticipantRow key={participant.entry.key} {...participant} />
-            ))}
-          </ol>
-        )}
+      <Paged items={participants} step={PARTICIPANTS_PER_STEP} list={{ class: 'queue' }}>
+        {(participant) => <ParticipantRow key={participant.entry.key} {...participant} />}
       </Paged>
     </article>
   );
 }
 
 function describeStanding({ standing, kind }: Participant): string {
-  if (standing === 'active') return WORDS[kind].active;
+  if (standing === 'active') return ACTIVE[kind];
   if (standing === 'waiting') return 'waits';
   return kind === 'unknown' ? 'present' : 'first in line';
 }
@@ -136,7 +130,7 @@ function Doubt({ kind, standing, blocker, mode }: Participant) {
     );
   }
   if (standing !== 'unknown' || kind === 'unknown') return null;
-  return <>It may wait behind a key that you may not read.</>;
+  return 'It may wait behind a key that you may not read.';
 }
 
 function ReleaseButton(participant: Participant) {
@@ -165,19 +159,14 @@ function Services({ services }: { readonly services: readonly LeasedKey[] }) {
         Each of these keys, such as a registered service, is deleted when its lease ends.
         {services.length === 0 && ' None were found.'}
       </p>
-      <Paged items={services} step={SERVICES_PER_STEP}>
-        {(shown) => (
-          <ul class="plain">
-            {shown.map(({ key, lease }) => (
-              <li key={key}>
-                <KeyLink path={key} />{' '}
-                <span class="muted">
-                  with{' '}
-                  <Link to={linkTo('leases', { search: hexId(lease) })}>lease {hexId(lease)}</Link>
-                </span>
-              </li>
-            ))}
-          </ul>
+      <Paged items={services} step={SERVICES_PER_STEP} list={{ class: 'plain' }}>
+        {({ key, lease }) => (
+          <li key={key}>
+            <KeyLink path={key} />{' '}
+            <span class="muted">
+              with <Link to={linkTo('leases', { search: hexId(lease) })}>lease {hexId(lease)}</Link>
+            </span>
+          </li>
         )}
       </Paged>
     </>

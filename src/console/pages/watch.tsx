@@ -101,7 +101,7 @@ function Changes({ log, prefix, filter }: ChangesProps) {
           {paused ? 'Resume' : 'Pause'}
         </button>
       </div>
-      <Rows rows={shown.rows} dropped={shown.dropped} filter={filter} />
+      <Rows {...shown} filter={filter} />
     </>
   );
 }

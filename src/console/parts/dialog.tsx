@@ -12,6 +12,10 @@ interface DialogContent {
 
 export const openDialog = signal<DialogContent | null>(null);
 
+export function showDialog(title: string, children: ComponentChildren): void {
+  openDialog.value = { title, children };
+}
+
 export function closeDialog(): void {
   openDialog.value = null;
 }
@@ -90,7 +94,7 @@ interface DialogButtonProps extends Omit<FormProps, 'action'> {
 export function DialogButton({ label, title = label, ...props }: DialogButtonProps) {
   const children = <DialogForm action={label} {...props} />;
   return (
-    <button class={props.class} onClick={() => (openDialog.value = { title, children })}>
+    <button class={props.class} onClick={() => showDialog(title, children)}>
       {label}
     </button>
   );

@@ -85,16 +85,19 @@ interface PagedProps<Item> {
   readonly items: readonly Item[];
   /** The number of items at first, and for each click. */
   readonly step: number;
-  readonly children: (shown: readonly Item[]) => ComponentChildren;
+  /** The attributes of a list around the rows. Without them, the rows stand alone. */
+  readonly list?: object;
+  readonly children: (item: Item) => ComponentChildren;
 }
 
 /** Shows the first items of a list that can be long, and a button for more. */
-export function Paged<Item>({ items, step, children }: PagedProps<Item>) {
+export function Paged<Item>({ items, step, list, children }: PagedProps<Item>) {
   const [limit, setLimit] = useState(step);
   const hidden = items.length - limit;
+  const rows = items.slice(0, limit).map(children);
   return (
     <>
-      {children(items.slice(0, limit))}
+      {list ? <ol {...list}>{rows}</ol> : rows}
       {hidden > 0 && (
         <p class="toolbar more">
           <span class="muted">{number(hidden)} more not shown.</span>

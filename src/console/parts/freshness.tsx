@@ -32,5 +32,5 @@ export function Age({ since }: { readonly since: number }) {
     const timer = setInterval(() => tick((ticks) => ticks + 1), 1_000);
     return () => clearInterval(timer);
   }, []);
-  return <>{duration(Math.max(0, Date.now() - since) / 1000)}</>;
+  return duration(Math.max(0, Date.now() - since) / 1000);
 }

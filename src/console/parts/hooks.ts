@@ -16,7 +16,7 @@ export function useLive<Value>(live: Live<Value>, isNeeded = true): Reading<Valu
 /** Like `useLive`, for a source that only this component needs. New `inputs` replace it. */
 export function useRead<Value>(
   read: Read<Value>,
-  inputs: readonly unknown[],
+  inputs: readonly unknown[] = [],
   intervalMs?: number,
 ): Reading<Value> {
   return useLive(useMemo(() => new Live(read, intervalMs), inputs));

@@ -4,7 +4,7 @@ import { drafts } from '../../data/drafts.js';
 import { count } from '../../data/format.js';
 import { deleteRange, readRange } from '../../data/keys.js';
 import { withPrefix } from '../../data/ranges.js';
-import { DialogForm, openDialog } from '../../parts/dialog.js';
+import { DialogForm, showDialog } from '../../parts/dialog.js';
 import { inOrder } from '../../parts/elements.js';
 import { useReadOnce } from '../../parts/hooks.js';
 
@@ -12,8 +12,7 @@ import { useReadOnce } from '../../parts/hooks.js';
 export function DeleteFolderButton({ prefix }: { readonly prefix: Bytes | null }) {
   const open = (): void => {
     if (prefix === null) return;
-    const title = `Delete folder ${showKeyStart(prefix)}`;
-    openDialog.value = { title, children: <DeleteFolder prefix={prefix} /> };
+    showDialog(`Delete folder ${showKeyStart(prefix)}`, <DeleteFolder prefix={prefix} />);
   };
   return (
     <button

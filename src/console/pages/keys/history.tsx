@@ -30,7 +30,7 @@ export function History(props: HistoryProps) {
     const compactedAt = Number(serving.value?.status?.compact_revision ?? 0);
     const isIntact = previous && compactedAt <= Math.max(previous.compactedAt, 1);
     return readHistory(props.path, signal, isIntact ? previous : undefined);
-  }, []);
+  });
   const [selected, setSelected] = useState(Infinity);
   const history = reading.value;
   if (!history) return <Loading {...reading} />;
@@ -43,22 +43,18 @@ export function History(props: HistoryProps) {
   return (
     <div class="history">
       <div class="version-list">
-        <Paged items={versions} step={VERSIONS_PER_STEP}>
-          {(listed) => (
-            <ol aria-label="Versions">
-              {listed.map(({ revision, kind, sizeBytes }) => (
-                <li key={revision}>
-                  <button
-                    class="quiet"
-                    aria-pressed={revision === shown?.revision}
-                    onClick={() => setSelected(revision)}
-                  >
-                    <span>Revision {number(revision)}</span>
-                    <span class="muted">{kind === 'deleted' ? 'deleted' : size(sizeBytes)}</span>
-                  </button>
-                </li>
-              ))}
-            </ol>
+        <Paged items={versions} step={VERSIONS_PER_STEP} list={{ 'aria-label': 'Versions' }}>
+          {({ revision, kind, sizeBytes }) => (
+            <li key={revision}>
+              <button
+                class="quiet"
+                aria-pressed={revision === shown?.revision}
+                onClick={() => setSelected(revision)}
+              >
+                <span>Revision {number(revision)}</span>
+                <span class="muted">{kind === 'deleted' ? 'deleted' : size(sizeBytes)}</span>
+              </button>
+            </li>
           )}
         </Paged>
       </div>

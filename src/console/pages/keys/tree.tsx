@@ -36,7 +36,7 @@ export function Tree({ prefix, separator, onFolderFocused }: TreeProps) {
     const position = await synchronize(tree, last ?? undefined, signal);
     await tree.settle(signal);
     return position;
-  }, []);
+  });
   if (reading.value === undefined) return <Loading {...reading} />;
   const isEmpty = reading.value === null || tree.rows.value.length === 0;
   return (

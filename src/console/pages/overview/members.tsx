@@ -123,7 +123,7 @@ function Addresses({ id, client_urls = [] }: Member) {
 
 /** Links to the console of another member, unless a browser cannot open the member's URL. */
 export function ConsoleLink({ url }: { readonly url: string }) {
-  return /^https?:/.test(url) ? <a href={`${url}/console/`}>{url}</a> : <>{url}</>;
+  return /^https?:/.test(url) ? <a href={`${url}/console/`}>{url}</a> : url;
 }
 
 /**

@@ -145,26 +145,18 @@ function Charts() {
   const { value, problem } = useLive(liveTraffic);
   const samples = value?.samples ?? [];
   const times = samples.map(({ unixSeconds }) => unixSeconds);
-  const series = (field: 'perSecond' | 'meanMs') => [
-    { label: 'reads', color: '--accent', values: samples.map(({ reads }) => reads[field]) },
-    { label: 'writes', color: '--second', values: samples.map(({ writes }) => writes[field]) },
-  ];
+  const chartOf = (field: 'perSecond' | 'meanMs') => ({
+    times,
+    isStale: !!problem,
+    series: [
+      { label: 'reads', color: '--accent', values: samples.map(({ reads }) => reads[field]) },
+      { label: 'writes', color: '--second', values: samples.map(({ writes }) => writes[field]) },
+    ],
+  });
   return (
     <section aria-label="Requests" class="charts">
-      <Chart
-        title="Requests to this member"
-        unit="/s"
-        times={times}
-        isStale={!!problem}
-        series={series('perSecond')}
-      />
-      <Chart
-        title="Mean latency"
-        unit="ms"
-        times={times}
-        isStale={!!problem}
-        series={series('meanMs')}
-      />
+      <Chart title="Requests to this member" unit="/s" {...chartOf('perSecond')} />
+      <Chart title="Mean latency" unit="ms" {...chartOf('meanMs')} />
     </section>
   );
 }

@@ -32,7 +32,7 @@ function OwnAccount() {
 }
 
 function AllAccounts() {
-  const reading = useRead(readAccounts, []);
+  const reading = useRead(readAccounts);
   const accounts = reading.value;
   if (!accounts) return <Loading {...reading} />;
   const { isEnabled, users, roles } = accounts;

@@ -6,9 +6,8 @@ import { DialogButton } from '../../parts/dialog.js';
 import { Field, type Fields } from '../../parts/form.js';
 
 export function AddUserButton() {
-  const add = async (fields: Fields): Promise<void> => {
-    await call('auth/user/add', { name: fields['name'], password: confirmedPassword(fields) });
-  };
+  const add = async (fields: Fields) =>
+    call('auth/user/add', { name: fields['name'], password: confirmedPassword(fields) });
   return (
     <DialogButton label="Add user" onSubmit={add}>
       <Field label="Name" name="name" />
@@ -39,9 +38,8 @@ interface UserCardProps {
 export function UserCard({ user, accounts }: UserCardProps) {
   const { name, roles } = user;
   const isProtected = accounts.isEnabled && name === ROOT;
-  const changePassword = async (fields: Fields): Promise<void> => {
-    await call('auth/user/changepw', { name, password: confirmedPassword(fields) });
-  };
+  const changePassword = async (fields: Fields) =>
+    call('auth/user/changepw', { name, password: confirmedPassword(fields) });
   return (
     <article class="card row-card">
       <h3>{showName(name)}</h3>
@@ -95,12 +93,9 @@ function RolesButton({ user: { name, roles }, accounts, isProtected }: RolesButt
   const all = new Set([ROOT, ...accounts.roles.map((role) => role.name)]);
   const choices = [...all].filter((role) => !isProtected || role !== ROOT);
   // A field is not named after its role, because it would hide the form's property of that name.
-  const wanted = (fields: Fields) => choices.filter((_role, at) => fields[`role-${at}`]);
   const change = async (fields: Fields): Promise<void> => {
-    const granted = wanted(fields).filter((role) => !roles.includes(role));
-    const revoked = choices.filter(
-      (role) => roles.includes(role) && !wanted(fields).includes(role),
-    );
+    const granted = choices.filter((role, at) => fields[`role-${at}`] && !roles.includes(role));
+    const revoked = choices.filter((role, at) => !fields[`role-${at}`] && roles.includes(role));
     for (const role of granted) await call('auth/user/grant', { user: name, role });
     // The role root is last, because users who give it up cannot change anything afterwards.
     for (const role of revoked.reverse()) await call('auth/user/revoke', { name, role });
