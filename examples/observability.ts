@@ -8,7 +8,7 @@ import { channel, subscribe } from 'node:diagnostics_channel';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { context, SpanStatusCode, trace } from '@opentelemetry/api';
+import { type Context, context, SpanStatusCode, trace } from '@opentelemetry/api';
 import { Histogram, register } from 'prom-client';
 import { startNode } from 'raftkv';
 import type { WorkMessage } from 'raftkv/client';
@@ -21,7 +21,8 @@ const seconds = new Histogram({
 });
 const finishers = new WeakMap<WorkMessage, () => void>();
 
-function run(work: WorkMessage, callWork: () => unknown): unknown {
+/** Returns a context in which new spans become children of the work's span. */
+function begin(work: WorkMessage): Context {
   const { kind, name, token, attempt, item } = work;
   const attributes = { name, token, attempt, item, tick: work.tick?.toISOString() };
   const span = trace.getTracer('raftkv').startSpan(`raftkv ${kind}`, { attributes });
@@ -35,8 +36,7 @@ function run(work: WorkMessage, callWork: () => unknown): unknown {
     }
     span.end();
   });
-  // The spans that the work creates become children of this one.
-  return context.with(trace.setSpan(context.active(), span), callWork);
+  return trace.setSpan(context.active(), span);
 }
 
 function outcomeOf(work: WorkMessage): string {
@@ -47,8 +47,16 @@ function outcomeOf(work: WorkMessage): string {
   return ['COORDINATION_CLOSED', 'COORDINATION_REASSIGNED'].includes(code) ? 'stopped' : 'failure';
 }
 
-// The channel calls the work inside the method `run` of each store.
-channel('tracing:raftkv:work:start').bindStore({ run } as AsyncLocalStorage<WorkMessage>);
+// The channel enters each store around the work: Node.js 26 with `withScope`, earlier versions with
+// `run`.
+const store = {
+  run: (work: WorkMessage, callWork: () => unknown) => context.with(begin(work), callWork),
+  withScope(work: WorkMessage) {
+    const token = context.attach(begin(work));
+    return { [Symbol.dispose]: () => token.dispose() };
+  },
+};
+channel('tracing:raftkv:work:start').bindStore(store as unknown as AsyncLocalStorage<WorkMessage>);
 subscribe('tracing:raftkv:work:asyncEnd', (work) => finishers.get(work as WorkMessage)?.());
 
 const dataDir = await mkdtemp(join(tmpdir(), 'raftkv-observability-'));
