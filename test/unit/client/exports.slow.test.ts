@@ -21,7 +21,15 @@ function load(file: string): { readonly text: string; readonly status: number | 
     const entry = await import(${JSON.stringify(pathToFileURL(join(root, file)).href)});
     const native = process.report.getReport().sharedObjects.filter((path) => path.endsWith('.node'));
     console.log(Object.keys(entry).sort().join(' '), native.join(' '));`;
-  const args = ['--import', 'tsx', '--input-type=module', '--eval', program];
+  // Node.js 26 deprecates `register`, but Node.js 20 has nothing else.
+  const args = [
+    '--disable-warning=DEP0205',
+    '--import',
+    'tsx',
+    '--input-type=module',
+    '--eval',
+    program,
+  ];
   const { stdout, stderr, status } = spawnSync(process.execPath, args, {
     cwd: root,
     encoding: 'utf8',
