@@ -328,7 +328,7 @@ export class Lifecycle<Served> {
     const isDamaged = !isSupersededError(error);
     logger.error(
       { err: error },
-      `the data of this member are ${isDamaged ? 'damaged' : 'superseded'}`,
+      `the data of this member is ${isDamaged ? 'damaged' : 'superseded'}`,
     );
     await waiting.report(error.message);
     const marker = await folders.readMarker('current');
@@ -344,7 +344,7 @@ export class Lifecycle<Served> {
       await waiting.report(decision.reason);
       await clock.sleep(backoffMs(SURVEY_BACKOFF, retries), signal);
     }
-    const text = 'the data of this member are damaged, and the other members have a leader';
+    const text = 'the data of this member is damaged, and the other members have a leader';
     const reason = error instanceof MemberError ? error : new MemberError('MEMBER_DATA_LOST', text);
     return { name: 'emptying', reason, isKept: true };
   }

@@ -19,7 +19,7 @@ import { OpenView, OpenViews } from './space/open-views.js';
 type Chunks = Pick<Backup, 'nextChunk' | 'close'>;
 
 const unavailable = () =>
-  new MemberError('MEMBER_DATA_UNAVAILABLE', 'the data of this member are being replaced');
+  new MemberError('MEMBER_DATA_UNAVAILABLE', 'the data of this member is being replaced');
 
 function backupExpired(reason: string): MemberError {
   return new MemberError(

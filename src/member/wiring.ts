@@ -237,7 +237,7 @@ export function wire(
     if (keySpace.damage) {
       logger.error(
         { err: keySpace.damage.error },
-        'the data of this member are damaged, waiting for a snapshot from the leader',
+        'the data of this member is damaged, waiting for a snapshot from the leader',
       );
       watches.close();
       node.requestSnapshot();

@@ -82,7 +82,7 @@ export class PeersTarget {
     assert.deepEqual(errors, [], 'the member logged an error');
     await member.stop();
     const restarted = await started.home.start();
-    assert.equal(restarted.member.isDamaged, false, 'the data of the member are damaged');
+    assert.equal(restarted.member.isDamaged, false, 'the data of the member is damaged');
   }
 
   /** Sends several messages on one stream, which ends with the first malformed one. */

@@ -225,7 +225,7 @@ export function writeRefusal(
 ): MemberError | null {
   if (consensus.isStopped) return stoppedError();
   if (consensus.isDamaged) {
-    return new MemberError('MEMBER_DATA_UNAVAILABLE', 'the data of this member are being replaced');
+    return new MemberError('MEMBER_DATA_UNAVAILABLE', 'the data of this member is being replaced');
   }
   if (requestBytes + PROPOSAL_ENVELOPE_BYTES > maxRequestBytes) {
     return new MemberError(

@@ -9,7 +9,7 @@ const SEEDS = 10;
 const EXPECTED = [
   'end: self-managed, repaired',
   'end: static, repaired',
-  'log: the data of this member are damaged',
+  'log: the data of this member is damaged',
   'log: this member cannot continue; rejoining the cluster as a new member',
 ];
 

@@ -85,7 +85,7 @@ test(
     await cluster.ready();
     for (const member of damaged) {
       assert.equal(await read(member, 'key'), valueOf('key'));
-      await member.logs(/the data of this member are damaged[^\n]*waiting for a snapshot/);
+      await member.logs(/the data of this member is damaged[^\n]*waiting for a snapshot/);
     }
   },
 );

@@ -128,7 +128,7 @@ scenario(
 
     for (const replica of [damaged, second]) replicas.start(replica);
     await damaged.logs(
-      /acknowledged writes would be lost.*are kept until the replicas in --join have a leader/,
+      /acknowledged writes would be lost.*is kept until the replicas in --join have a leader/,
     );
     assert.equal((await damaged.probe('/livez')).status, 200);
     assert.deepEqual(filesOf(log), files);

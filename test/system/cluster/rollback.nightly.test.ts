@@ -233,7 +233,7 @@ scenario(
     // If the witness was the leader, it must have stepped down.
     await witness.hasNoLeader();
     for (const replica of [a, b]) replicas.start(replica);
-    for (const replica of [a, b]) await replica.logs(/are superseded .* are kept until/);
+    for (const replica of [a, b]) await replica.logs(/is superseded .* is kept until/);
     assert.equal([a, b].some(hasSetAside), false);
 
     assert.equal((await commandAt(witness, 'repair --yes')).code, 0);
@@ -250,7 +250,7 @@ scenario('clones with their own --join never join the original', FLAGS, async (p
   await stopped.terminate();
 
   for (const clone of clones) staging.start(clone);
-  for (const clone of clones.slice(0, 2)) await clone.logs(/are superseded .* are kept until/);
+  for (const clone of clones.slice(0, 2)) await clone.logs(/is superseded .* is kept until/);
   // Nothing shows that the third is a copy, because its original does not run.
   await clones[2].logs(/cannot reach a majority of voters/);
   for (const clone of clones) assert.notEqual((await clone.probe('/readyz')).status, 200);
