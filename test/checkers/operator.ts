@@ -269,6 +269,8 @@ export class Operator {
       if (events.some(({ kv }) => kv.modRevision >= header.revision)) break;
     }
     changes.close();
+    // As in etcd, any older key below a name blocks the clients of the services.
+    for (const prefix of PREFIXES) await this.#client.del(`${prefix}note`, {}, PATIENT);
   }
 
   async #save(): Promise<Backup> {

@@ -249,7 +249,8 @@ test('an upgrade from the chart of the previous release keeps the members', { sk
   const release = new Release('previous');
   const archive = `${folder}/previous.tgz`;
   await shell(`git archive --output=${archive} --prefix=raftkv/ ${PREVIOUS_RELEASE}:config/helm`);
-  await release.run(`helm install raftkv ${archive} --create-namespace --set image.tag=previous`);
+  const flags = `--create-namespace ${OPEN} --set image.tag=previous`;
+  await release.run(`helm install raftkv ${archive} ${flags}`);
   const earlier = await release.settled();
   const { pods } = release;
   await upgrade(release);
