@@ -72,13 +72,13 @@ class Application {
   }
 
   /** Resolves when the application has used each recipe again. An empty history is always valid. */
-  async progress(): Promise<void> {
+  async progress(recipes = RECIPES): Promise<void> {
     const since = now();
     await eventually(() => {
       const used = this.history
         .filter((operation) => operation.call > since && operation.return)
         .map(recipeOf);
-      const missing = RECIPES.filter((recipe) => !used.includes(recipe)).join(', ');
+      const missing = recipes.filter((recipe) => !used.includes(recipe)).join(', ');
       assert.ok(!missing || !this.process.isRunning, `${this.name} no longer gets: ${missing}`);
     });
     assert.ok(this.process.isRunning, `${this.name} has ended by itself`);
@@ -174,7 +174,7 @@ function faultsOf(applications: readonly Application[], testbed: Testbed): Fault
       // It first wins the election, because it might otherwise own nothing.
       const application = pick(applications);
       application.process.signal('SIGHUP');
-      await application.progress();
+      await application.progress(['election']);
       await testbed.network.cutOff(application.process, OUTAGE_MS);
       application.process.signal('SIGHUP');
     },
