@@ -323,7 +323,7 @@ export function decideForUnusableData(
   const wantsOneVoter = policy.kind === 'selfManaged' && policy.voters === 1;
   const isCopy = error instanceof MemberError && error.code === 'MEMBER_DATA_COPIED';
   if (!isCopy && isAlone && wantsOneVoter) return { kind: 'fail' };
-  const problem = isDamaged ? 'are damaged' : 'are superseded';
+  const problem = isDamaged ? 'is damaged' : 'is superseded';
   const kept = 'the data is kept until the replicas in --join have a leader';
   return {
     ...wait(

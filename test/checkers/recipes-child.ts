@@ -142,7 +142,8 @@ async function useSemaphore(client: number): Promise<void> {
 async function useReadWriteLock(client: number): Promise<void> {
   const begun = begin('readWriteLock', client);
   const lock = c.readWriteLock('readWriteLock');
-  if (randomInt(2) === 0) await hold(begun, await lock.write(lockOptions()), 1);
+  // If all callers could be readers, a hold might never have a waiter.
+  if (client === 1 || randomInt(3) === 0) await hold(begun, await lock.write(lockOptions()), 1);
   else await hold(begun, await lock.read(lockOptions()), MAX_READERS);
 }
 
