@@ -128,12 +128,17 @@ export function assertNothingLost(stored: unknown, output: unknown, path: string
         name,
       ]);
     }
-  } else if (String(stored) !== String(kept as string) && !isSameTime(stored, output)) {
+  } else if (!isSameText(stored, kept) && !isSameTime(stored, output)) {
     const problem =
       'the schema changes this value, so the update would overwrite it; ' +
       'let the schema accept it as it is, or replace the value with put';
     throw new ValueProblem(atPath(path, problem));
   }
+}
+
+/** A schema may convert between a string and the number or boolean that it spells. */
+function isSameText(first: unknown, second: unknown): boolean {
+  return String(first) === String(second);
 }
 
 /** A Date has no digits beyond milliseconds. */
