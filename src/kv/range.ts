@@ -381,8 +381,8 @@ class RangeRead {
 }
 
 /**
- * Whether the result must be in an order other than that of the keys. If the request has a sort
- * target but no sort order, the result is sorted by that target in ascending order.
+ * Whether the result needs an order that differs from key order. If the request has a sort target
+ * but no sort order, the result is sorted by that target in ascending order.
  */
 function needsSort({ sortTarget }: RangeRequest): boolean {
   return sortTarget !== SortTarget.KEY;
