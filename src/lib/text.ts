@@ -1,4 +1,4 @@
-/* Formats counts and times for messages. */
+/* Formats counts, times and characters for messages. */
 
 /** Returns a text such as `1 key` or `2 keys`. */
 export function pluralize(count: number, noun: string): string {
@@ -16,4 +16,10 @@ export function ago(seconds: number): string {
     ([, unitSeconds]) => seconds >= 2 * unitSeconds,
   ) ?? ['s', 1];
   return `${Math.floor(seconds / size)} ${unit} ago`;
+}
+
+/** Names the first character of a text, as in `U+00A0`. */
+export function codeOf(text: string): string {
+  const code = `U+${text.codePointAt(0)?.toString(16).toUpperCase().padStart(4, '0')}`;
+  return /^[!-~]/.test(text) ? `"${text[0]}" (${code})` : code;
 }

@@ -1,4 +1,5 @@
 import { type ErrorCode, LineCounter, parseDocument } from 'yaml';
+import { codeOf } from './text.js';
 
 /** White space that YAML does not treat as such, and other characters that editors do not show. */
 const INVISIBLE = /(?!\r?$| )[\s\p{C}]/u;
@@ -41,10 +42,4 @@ export function parseYaml(text: string, name: string) {
     return `${placeOf(offset)}: invalid YAML or JSON: ${cause}${invisibleAt(offset) || end}`;
   });
   return { document, problem, lineOf, placeOf, invisibleAt };
-}
-
-/** Names the first character of a text, as in `U+00A0`. */
-function codeOf(text: string): string {
-  const code = `U+${text.codePointAt(0)?.toString(16).toUpperCase().padStart(4, '0')}`;
-  return /^[!-~]/.test(text) ? `"${text[0]}" (${code})` : code;
 }

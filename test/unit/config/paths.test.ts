@@ -39,10 +39,17 @@ const MISTAKES = [
   'volume/member-%COMPUTERNAME%',
   'data # the volume',
   'data #n1',
+  'volume /data/',
+  'volume/ data',
+  '\u201cdata\u201d',
+  '\u2018data\u2019',
+  'donn\ufffdes',
+  '\u202adata',
+  'data\u200b',
 ];
 
-test('a data directory with the syntax of a shell is refused', async () => {
-  const message = /does not exist, and has ".+", which only a shell removes or expands/;
+test('a data directory with what a shell or an editor has left in it is refused', async () => {
+  const message = /does not exist, and has (".+" \()?U\+\w+\)?, which would become part of it/;
   for (const path of MISTAKES) {
     await assert.rejects(load([], { RAFTKV_DATA_DIR: path }), { message });
     await assert.rejects(startNode({ dataDir: path }), { code: 'CONFIG_INVALID', message });
