@@ -102,9 +102,19 @@ function hasHiddenContent(object: object): boolean {
   if (Object.getPrototypeOf(prototype) === null) return false;
   if (Symbol.iterator in object || 'then' in object || isNativeError(object)) return true;
   if (Object.keys(object).length > 0) return false;
-  // Its optional fields may all be unset. A built-in class, or a getter, shows other content.
+  // Its optional fields may all be unset. A built-in class has other content.
+  return Symbol.toStringTag in object || hasPrivateState(prototype as object);
+}
+
+/** Whether the class with this prototype, or one of its bases, has a getter or a private field. */
+function hasPrivateState(prototype: object): boolean {
+  const base = Object.getPrototypeOf(prototype) as object | null;
+  if (base === null) return false;
   const properties = Object.values(Object.getOwnPropertyDescriptors(prototype));
-  return Symbol.toStringTag in object || properties.some((property) => 'get' in property);
+  // Only the source of a class shows its private fields.
+  const readsPrivateField = String(prototype.constructor).includes('.#');
+  const hasGetter = properties.some((property) => 'get' in property);
+  return readsPrivateField || hasGetter || hasPrivateState(base);
 }
 
 /**

@@ -60,6 +60,12 @@ test('json() refuses what JSON would change, at any depth', async () => {
       return this.#count;
     }
   }
+  class Money {
+    readonly #cents = 1;
+    format(): string {
+      return `${this.#cents} ct`;
+    }
+  }
   const circular: unknown[] = [];
   circular.push(circular);
   const changed: unknown[] = [
@@ -77,6 +83,8 @@ test('json() refuses what JSON would change, at any depth', async () => {
     Promise.resolve(1),
     /x/,
     new Hidden(),
+    new Money(),
+    new (class extends Money {})(),
     Uint8Array.of(1),
     Buffer.of(1),
     new ArrayBuffer(1),
@@ -113,6 +121,9 @@ test('json() stores dates, toJSON, instances with fields, and omits undefined fi
   }
   class Options {
     declare color?: string;
+    colorOrWhite(): string {
+      return this.color ?? '#fff';
+    }
   }
   class Tags extends Set<string> {
     toJSON(): string[] {
