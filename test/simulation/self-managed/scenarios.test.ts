@@ -1,9 +1,11 @@
 // What random seeds have found, step by step.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { MemberError } from '../../../src/member/errors.js';
 import { Member } from '../../../src/member/member.js';
 import { override } from '../inspect.js';
 import { writeAndRead } from './clients.js';
+import { setVoters } from './faults.js';
 import { AFFLICTIONS } from './outage.js';
 import { calm, type Profile } from './profile.js';
 import { replaceByHand } from './replace-by-hand.js';
@@ -218,4 +220,41 @@ test('a static member that has lost its disk stops beside a repaired cluster', a
   world.heal();
   await world.until('its stop', () => emptied.status === 'down');
   await world.until('its replacement', () => isRepaired(emptied));
+});
+
+test('an emptied first replica ends its second cluster, even after a restart', async () => {
+  const profile = { ...calm, voters: 1, replicas: 1 };
+  const world = new World({ seed: 1, profile, checksConsensus: false });
+  const [first] = world.add(1) as [Replica];
+  await world.untilReady();
+  const others = world.add(2);
+  await world.untilReady();
+  setVoters(world, first, 3);
+  const isVoter = ({ serving }: Replica) => serving?.consensus.isVoter;
+  await world.until('all are voters', () => others.every(isVoter));
+  await world.pass(1_000);
+
+  // It discovers only itself, and the others cannot call it during two starts.
+  for (const other of others) {
+    first.hiddenUrls.add(other.url);
+    other.pause();
+  }
+  first.crash();
+  first.loseData();
+  first.launch();
+  await world.until('a second cluster', () => first.isReady);
+  first.crash();
+  first.launch();
+  await world.until('the restart', () => first.isReady);
+  assert.equal(first.serving?.identity.incarnation.number, 2);
+
+  let failure: MemberError | undefined;
+  world.isExpected = (replica, error) => {
+    if (replica === first && error instanceof MemberError) failure ??= error;
+    return failure !== undefined;
+  };
+  for (const other of others) other.resume();
+  await world.until('the end of the second cluster', () => failure !== undefined);
+  assert.equal(failure?.code, 'MEMBER_DATA_LOST');
+  assert.match(failure.message, /has started a second cluster/);
 });

@@ -11,7 +11,12 @@ import { prefixRange } from '../../../src/client/ranges.js';
 import { RemoteClient } from '../../../src/client/remote-client.js';
 import type { Txn } from '../../../src/client/types.js';
 import { type EmbeddedNode, startNode } from '../../../src/index.js';
-import { KVService } from '../../../src/rpc/generated/etcdserverpb.js';
+import { AlarmType } from '../../../src/kv/alarms.js';
+import {
+  AlarmRequest_AlarmAction as AlarmAction,
+  KVService,
+  MaintenanceService,
+} from '../../../src/rpc/generated/etcdserverpb.js';
 import { command, type Surroundings } from './in-process.js';
 
 const folder = mkdtempSync(join(tmpdir(), 'raftkv-transfer-'));
@@ -170,6 +175,16 @@ test('an import writes only what differs, in one revision, and a dry run writes 
   assert.deepEqual(Object.fromEntries(await stored('d/')), file);
   assert.equal((await client.get('d0')).count, 1);
   assert.equal((await load('--prefix d/ --prune --dry-run --exit-code', file)).code, 0);
+});
+
+test('a dry run works while the NOSPACE alarm refuses the import', async (t) => {
+  const alarm = { action: AlarmAction.ACTIVATE, memberID: 7n, alarm: AlarmType.noSpace };
+  await client.call(MaintenanceService.Alarm, alarm);
+  t.after(() => run('alarm disarm'));
+  const { code, stdout, stderr } = await load('--prefix full/ --dry-run', { a: '1' });
+  assert.deepEqual([code, stderr], [0, '']);
+  assert.match(stdout, /^\+ "full\/a"\n.*\ndry run: 1 added/);
+  assert.match((await load('--prefix full/', { a: '1' })).stderr, /database space exceeded/);
 });
 
 test('a file gives the same keys however it was saved', async () => {

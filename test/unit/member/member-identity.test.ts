@@ -20,6 +20,7 @@ import { defaultMemberOptions } from '../../../src/member/options.js';
 import type { RequestVoteReply } from '../../../src/raft/messages.js';
 import { RaftNode } from '../../../src/raft/node.js';
 import { SetTimeline } from '../../../src/rpc/generated/raftkv.commands.js';
+import { Introduction } from '../../../src/rpc/generated/raftkv.raft.js';
 import {
   type Incarnation,
   Member as MemberMessage,
@@ -316,4 +317,37 @@ test('a member publishes its incarnation only after its data directory has recor
   disk.writes = 'succeed';
   assert.equal(publishedEarly, 0);
   await until('the incarnation is sent to the leader', () => published === 1);
+});
+
+/** Member 2 of another cluster calls. It has a leader, and knows that `toId` has run here. */
+function callFromOtherCluster({ identity }: Member, toId: bigint): void {
+  const timeline = { id: identity.timeline.id + 1n };
+  const caller = { clusterId: 8n, timeline, fromId: 2n, hasLeader: true };
+  const called = { toId, toName: 'm1', knownIncarnation: { number: 1, id: 99n } };
+  identity.stopIfSecondCluster(Introduction.decode(Introduction.encode({ ...caller, ...called })));
+}
+
+/** How long one caller must claim a leader before it stops a second cluster. */
+const CLAIM_MS = 3 * defaultMemberOptions.raft.electionTimeoutMs;
+
+test('a claim to have a leader expires if the caller falls silent', async (t) => {
+  const { member, clock } = await startLeader(t);
+  const stopsAfter = (ms: number): boolean => {
+    clock.jump(ms);
+    callFromOtherCluster(member, 1n);
+    return member.isStopped;
+  };
+  assert.equal(stopsAfter(0), false);
+  assert.equal(stopsAfter(10 * CLAIM_MS + 1), false, 'the first claim has expired');
+  assert.equal(stopsAfter(CLAIM_MS - 1), false, 'the second claim is too recent');
+  assert.equal(stopsAfter(1), true);
+});
+
+test('a single static member keeps running if another cluster has its URL by mistake', async (t) => {
+  const { member, clock } = await startLeader(t);
+  for (let calls = 0; calls < 3; calls++) {
+    callFromOtherCluster(member, 4n);
+    clock.jump(CLAIM_MS);
+  }
+  assert.equal(member.isStopped, false);
 });
