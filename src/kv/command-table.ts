@@ -1,8 +1,4 @@
-import * as etcd from '../rpc/generated/etcdserverpb.js';
-import * as own from '../rpc/generated/raftkv.commands.js';
-import { RestoreRequest } from '../rpc/generated/raftkv.status.js';
-import { Member } from '../rpc/generated/raftkv.store.js';
-import type { MessageType } from '../rpc/message.js';
+import { LeaseRevokeRequest } from '../rpc/generated/etcdserverpb.js';
 import {
   AuthOperation,
   CommandKind,
@@ -17,11 +13,6 @@ interface CommandDescription {
   readonly version: number;
   /** The name of the command in etcd's metrics. */
   readonly metricName: string;
-  /**
-   * The messages that the command carries. test/unit/kv/command-fields.txt lists the command
-   * version that introduced each of their fields.
-   */
-  readonly requests: readonly MessageType<unknown>[];
   /**
    * The situations in which the state machine refuses the command: while the CORRUPT alarm is
    * active, while the NOSPACE alarm is active, or while a backup is being restored (the restore
@@ -58,7 +49,6 @@ export const COMMANDS: Readonly<Record<CommandKind, CommandDescription>> = {
   [CommandKind.put]: {
     version: 4,
     metricName: 'Put',
-    requests: [etcd.PutRequest],
     refusedDuring: ['corrupt', 'noSpace', 'restore'],
     isSizeLimited: true,
     changesMembers: false,
@@ -69,7 +59,6 @@ export const COMMANDS: Readonly<Record<CommandKind, CommandDescription>> = {
   [CommandKind.deleteRange]: {
     version: 4,
     metricName: 'DeleteRange',
-    requests: [etcd.DeleteRangeRequest],
     refusedDuring: ['corrupt', 'restore'],
     isSizeLimited: true,
     changesMembers: false,
@@ -82,7 +71,6 @@ export const COMMANDS: Readonly<Record<CommandKind, CommandDescription>> = {
   [CommandKind.txn]: {
     version: 4,
     metricName: 'Txn',
-    requests: [etcd.TxnRequest],
     refusedDuring: ['corrupt', 'restore'],
     isSizeLimited: true,
     changesMembers: false,
@@ -93,7 +81,6 @@ export const COMMANDS: Readonly<Record<CommandKind, CommandDescription>> = {
   [CommandKind.compact]: {
     version: 4,
     metricName: 'Compaction',
-    requests: [etcd.CompactionRequest],
     refusedDuring: ['corrupt'],
     isSizeLimited: true,
     changesMembers: false,
@@ -105,7 +92,6 @@ export const COMMANDS: Readonly<Record<CommandKind, CommandDescription>> = {
   [CommandKind.publishMember]: {
     version: 4,
     metricName: 'ClusterMemberAttrSet',
-    requests: [Member],
     refusedDuring: [],
     isSizeLimited: false,
     changesMembers: true,
@@ -116,7 +102,6 @@ export const COMMANDS: Readonly<Record<CommandKind, CommandDescription>> = {
   [CommandKind.leaseGrant]: {
     version: 4,
     metricName: 'LeaseGrant',
-    requests: [own.LeaseGrant],
     refusedDuring: ['corrupt', 'noSpace', 'restore'],
     isSizeLimited: true,
     changesMembers: false,
@@ -127,11 +112,10 @@ export const COMMANDS: Readonly<Record<CommandKind, CommandDescription>> = {
   [CommandKind.leaseRevoke]: {
     version: 4,
     metricName: 'LeaseRevoke',
-    requests: [etcd.LeaseRevokeRequest],
     refusedDuring: ['corrupt', 'restore'],
     isSizeLimited: true,
     changesMembers: false,
-    mayEndLease: (request, ids) => ids.has(etcd.LeaseRevokeRequest.decode(request).ID),
+    mayEndLease: (request, ids) => ids.has(LeaseRevokeRequest.decode(request).ID),
     changesAuth: false,
     lane: 'urgentWrites',
   },
@@ -139,7 +123,6 @@ export const COMMANDS: Readonly<Record<CommandKind, CommandDescription>> = {
   [CommandKind.leaseExpire]: {
     version: 4,
     metricName: 'LeaseRevoke',
-    requests: [own.LeaseExpire],
     refusedDuring: [],
     isSizeLimited: false,
     changesMembers: false,
@@ -152,7 +135,6 @@ export const COMMANDS: Readonly<Record<CommandKind, CommandDescription>> = {
   [CommandKind.leaseCheckpoint]: {
     version: 4,
     metricName: 'LeaseCheckpoint',
-    requests: [own.LeaseCheckpoints],
     refusedDuring: [],
     isSizeLimited: false,
     changesMembers: false,
@@ -165,18 +147,6 @@ export const COMMANDS: Readonly<Record<CommandKind, CommandDescription>> = {
   [CommandKind.auth]: {
     version: 4,
     metricName: 'Auth',
-    requests: [
-      own.Authenticate,
-      etcd.AuthUserAddRequest,
-      etcd.AuthUserDeleteRequest,
-      etcd.AuthUserChangePasswordRequest,
-      etcd.AuthUserGrantRoleRequest,
-      etcd.AuthUserRevokeRoleRequest,
-      etcd.AuthRoleAddRequest,
-      etcd.AuthRoleDeleteRequest,
-      etcd.AuthRoleGrantPermissionRequest,
-      etcd.AuthRoleRevokePermissionRequest,
-    ],
     refusedDuring: ['restore'],
     isSizeLimited: true,
     changesMembers: false,
@@ -188,7 +158,6 @@ export const COMMANDS: Readonly<Record<CommandKind, CommandDescription>> = {
   [CommandKind.alarm]: {
     version: 4,
     metricName: 'Alarm',
-    requests: [own.Alarm],
     refusedDuring: [],
     isSizeLimited: false,
     changesMembers: false,
@@ -201,7 +170,6 @@ export const COMMANDS: Readonly<Record<CommandKind, CommandDescription>> = {
   [CommandKind.changeMember]: {
     version: 4,
     metricName: 'ConfChange',
-    requests: [own.MemberChange],
     refusedDuring: [],
     isSizeLimited: true,
     changesMembers: true,
@@ -213,7 +181,6 @@ export const COMMANDS: Readonly<Record<CommandKind, CommandDescription>> = {
   [CommandKind.setTimeline]: {
     version: 4,
     metricName: 'ClusterMemberAttrSet',
-    requests: [own.SetTimeline],
     refusedDuring: [],
     isSizeLimited: false,
     changesMembers: true,
@@ -225,7 +192,6 @@ export const COMMANDS: Readonly<Record<CommandKind, CommandDescription>> = {
   [CommandKind.setVoterCount]: {
     version: 5,
     metricName: 'ConfChange',
-    requests: [own.SetVoterCount],
     refusedDuring: [],
     isSizeLimited: true,
     changesMembers: true,
@@ -237,7 +203,6 @@ export const COMMANDS: Readonly<Record<CommandKind, CommandDescription>> = {
   [CommandKind.restore]: {
     version: 5,
     metricName: 'Restore',
-    requests: [RestoreRequest],
     refusedDuring: [],
     isSizeLimited: false,
     changesMembers: false,
