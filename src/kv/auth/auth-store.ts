@@ -160,13 +160,6 @@ export class AuthStore {
     return writes;
   }
 
-  /** Encodes all replicated content in a fixed order, so that it can be hashed. */
-  content(): Buffer {
-    const users = this.userNames().map((name) => encodeUser(this.#users.get(name) as User));
-    const roles = this.roleNames().map((name) => Role.encode(this.#roles.get(name) as Role));
-    return Buffer.concat([AuthSettings.encode(this.#settings), ...users, ...roles]);
-  }
-
   #permittedRanges(name: string): UserRanges | undefined {
     const known = this.#ranges.get(name);
     if (known !== undefined) return known;

@@ -1,6 +1,7 @@
 import { crc32 } from 'node:zlib';
+import { type AuthStore, encodeUser } from '../../../src/kv/auth/auth-store.js';
 import { KvStateMachine } from '../../../src/kv/state-machine.js';
-import { Member } from '../../../src/rpc/generated/raftkv.store.js';
+import { AuthSettings, Member, Role } from '../../../src/rpc/generated/raftkv.store.js';
 
 export function hashKV(machine: KvStateMachine, revision: number) {
   const read = machine.openHash(revision);
@@ -8,6 +9,14 @@ export function hashKV(machine: KvStateMachine, revision: number) {
     const hash = read.step(Infinity);
     if (hash !== null) return hash;
   }
+}
+
+/** Encodes the settings, users and roles in a fixed order. */
+function encodeAuth(auth: AuthStore): Buffer {
+  const { isEnabled, revision } = auth;
+  const users = auth.userNames().map((name) => encodeUser(auth.user(name)!));
+  const roles = auth.roleNames().map((name) => Role.encode(auth.role(name)!));
+  return Buffer.concat([AuthSettings.encode({ isEnabled, revision }), ...users, ...roles]);
 }
 
 /** A hash of the whole replicated state, and of the index, which must agree with the records. */
@@ -21,7 +30,7 @@ export function contentHash(machine: KvStateMachine): number {
     machine.commandVersion,
     machine.timeline.id,
     hashKV(machine, 0).hash,
-    crc32(auth.content()),
+    crc32(encodeAuth(auth)),
     machine.alarms.list().map(({ type, memberId, isAutomatic }) => [type, memberId, isAutomatic]),
     machine.members().map((member) => crc32(Member.encode(member))),
     [...machine.removedMembers].sort(),
