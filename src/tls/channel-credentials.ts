@@ -1,18 +1,11 @@
 import { CallCredentials, ChannelCredentials } from '@grpc/grpc-js';
-import { asError } from '../lib/errors.js';
 import { type HandshakeTls, secureConnection } from './client-handshake.js';
 
 type Connector = ReturnType<ChannelCredentials['_createSecureConnector']>;
 
-/** The TLS options of one grpc-js channel. */
-export interface ChannelTls extends HandshakeTls {
-  /** Called with the reason of each failed handshake. */
-  readonly onRefused?: (reason: string) => void;
-}
-
 /** Credentials for grpc-js that use the current certificates for each handshake. */
 export class TlsChannelCredentials extends ChannelCredentials {
-  constructor(private readonly tls: ChannelTls) {
+  constructor(private readonly tls: HandshakeTls) {
     super();
   }
 
@@ -30,14 +23,10 @@ export class TlsChannelCredentials extends ChannelCredentials {
     callCredentials = CallCredentials.createEmpty(),
   ): Connector {
     return {
-      connect: async (socket) => {
-        try {
-          return { socket: await secureConnection(socket, this.tls), secure: true };
-        } catch (thrown) {
-          this.tls.onRefused?.(asError(thrown).message);
-          throw thrown;
-        }
-      },
+      connect: async (socket) => ({
+        socket: await secureConnection(socket, this.tls),
+        secure: true,
+      }),
       waitForReady: () => Promise.resolve(),
       getCallCredentials: () => callCredentials,
       destroy: () => undefined,
