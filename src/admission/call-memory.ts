@@ -1,4 +1,4 @@
-import { Revocable } from '../lib/revocable.js';
+import { revocable } from '../lib/revocable.js';
 import type { Owner } from './callers.js';
 import { type ConnectionMemory, SMALL_RESPONSE_BYTES } from './connection-memory.js';
 
@@ -19,7 +19,7 @@ export class CallMemory {
   #wantedBytes = 0;
   #isOver = false;
   #stopWaiting: (() => void) | null = null;
-  #revocable: Pick<Revocable<never>, 'revoke'> | null = null;
+  #revoke: ((value: undefined) => void) | null = null;
   #removeFromQueue: (() => void) | null = null;
   /** This call's part of `ConnectionMemory.backlogBytes`. */
   #backlogBytes = 0;
@@ -91,9 +91,7 @@ export class CallMemory {
   }
 
   untilCancelled<T>(callback: (value: T | undefined) => void): (value: T) => void {
-    const revocable = new Revocable(callback);
-    this.#revocable = revocable;
-    return revocable.call;
+    return (this.#revoke = revocable(callback));
   }
 
   onQueued(remove: () => void, mayPause: boolean): void {
@@ -110,7 +108,7 @@ export class CallMemory {
   end(): void {
     this.#isOver = true;
     this.#stopWaiting?.();
-    this.#revocable?.revoke();
+    this.#revoke?.(undefined);
     this.#removeFromQueue?.();
     this.#setBacklog(0);
   }

@@ -1,22 +1,12 @@
 /**
- * Wraps a callback so that it can be revoked while it still waits in a long queue. The callback is
- * called only once. It receives the result, or undefined if it is revoked before the result
- * arrives. After that call, the callback's closure can be garbage collected.
+ * Wraps a callback so that it can be revoked while it still waits in a long queue. The returned
+ * function passes on only its first call. Call it with the result, or with undefined to revoke the
+ * callback. After that call, the callback's closure can be garbage collected.
  */
-export class Revocable<T> {
-  #callback: ((value: T | undefined) => void) | null;
-
-  constructor(callback: (value: T | undefined) => void) {
-    this.#callback = callback;
-  }
-
-  readonly call = (value: T | undefined): void => {
-    const callback = this.#callback;
-    this.#callback = null;
-    callback?.(value);
+export function revocable<T>(callback: ((value: T) => void) | null): (value: T) => void {
+  return (value) => {
+    const pending = callback;
+    callback = null;
+    pending?.(value);
   };
-
-  revoke(): void {
-    this.call(undefined);
-  }
 }

@@ -5,7 +5,7 @@ import { Deadlines } from '../../lib/deadlines.js';
 import { MAX_BATCH_BYTES, MAX_SHARED_CALLS } from '../../lib/limits.js';
 import type { Logger } from '../../lib/logger.js';
 import { type Gathered, LARGE_PART_BYTES, partsOf } from '../../lib/parts.js';
-import { Revocable } from '../../lib/revocable.js';
+import { revocable } from '../../lib/revocable.js';
 import type { CallMeter, CallMeters } from '../../rpc/call-meters.js';
 import { METHODS } from '../../rpc/generated/methods.js';
 import { type BatchedResponse, BatchService } from '../../rpc/generated/raftkv.batch.js';
@@ -141,7 +141,7 @@ class BatchedCall implements UnaryContext, CallBudget {
   readonly #begunAt: number;
   #onCancel: (() => void) | null = null;
   #removeFromQueue: (() => void) | undefined;
-  #revocable: Pick<Revocable<never>, 'revoke'> | undefined;
+  #revoke: ((value: undefined) => void) | undefined;
 
   constructor(
     private readonly batch: Batch,
@@ -171,7 +171,7 @@ class BatchedCall implements UnaryContext, CallBudget {
   abandon(status: CallStatus, outcome: Input<BatchedResponse> = status): void {
     if (this.outcome) return;
     this.#end(status.code, outcome);
-    this.#revocable?.revoke();
+    this.#revoke?.(undefined);
     this.#removeFromQueue?.();
     this.#onCancel?.();
   }
@@ -230,9 +230,7 @@ class BatchedCall implements UnaryContext, CallBudget {
   }
 
   untilCancelled<T>(callback: (value: T | undefined) => void): (value: T) => void {
-    const revocable = new Revocable(callback);
-    this.#revocable = revocable;
-    return revocable.call;
+    return (this.#revoke = revocable(callback));
   }
 
   onQueued(remove: () => void, mayPause: boolean): void {
