@@ -1,4 +1,4 @@
-import { hasReason } from '../../client/errors.js';
+import { ignoreReason } from '../../client/errors.js';
 import { keyOf } from '../../client/messages.js';
 import { prefixEnd } from '../../client/ranges.js';
 import { shellWord } from '../../lib/shell.js';
@@ -31,9 +31,7 @@ export const accessCommands: readonly Command[] = [
         .call(AuthService.UserGet, { name: ROOT })
         .catch(() => ({ roles: [ROOT] }));
       if (!roles.includes(ROOT)) {
-        await client.call(AuthService.RoleAdd, { name: ROOT }).catch((thrown: unknown) => {
-          if (!hasReason(thrown, 'ROLE_EXISTS')) throw thrown;
-        });
+        await client.call(AuthService.RoleAdd, { name: ROOT }).catch(ignoreReason('ROLE_EXISTS'));
         await client.call(AuthService.UserGrantRole, { user: ROOT, role: ROOT });
       }
       return {};

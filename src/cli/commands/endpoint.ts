@@ -1,4 +1,4 @@
-import { ClientError, hasReason } from '../../client/errors.js';
+import { ClientError, ignoreReason } from '../../client/errors.js';
 import { nameIn } from '../../client/messages.js';
 import type { Answer } from '../../client/types.js';
 import { formatGoDuration } from '../../config/go-flags.js';
@@ -134,9 +134,7 @@ export function stopwatch(): () => string {
 export async function checkHealth(globals: Globals, endpoint: string) {
   const took = stopwatch();
   const error = await withClient(onlyAt(globals, endpoint), async (client) => {
-    await client.call(KVService.Range, { key: 'health' }).catch((thrown: unknown) => {
-      if (!hasReason(thrown, 'PERMISSION_DENIED')) throw thrown;
-    });
+    await client.call(KVService.Range, { key: 'health' }).catch(ignoreReason('PERMISSION_DENIED'));
     const { names, hasLeader } = await missingVoters(client);
     if (hasLeader) return notStoring(names);
     const { alarms } = await client.call(MaintenanceService.Alarm, {});

@@ -1,4 +1,4 @@
-import { ClientError, hasReason } from '../../client/errors.js';
+import { ClientError, ignoreReason } from '../../client/errors.js';
 import { SystemClock } from '../../lib/clock.js';
 import { groupBy } from '../../lib/group-by.js';
 import { formatPaddedId } from '../../lib/ids.js';
@@ -96,6 +96,7 @@ const owners = request({
 });
 
 const CONCURRENT_REVOCATIONS = 100;
+const ignoreExpired = ignoreReason('LEASE_NOT_FOUND');
 
 const revokeAll = defineCommand({
   usage: 'lease revoke-all <user>',
@@ -114,10 +115,6 @@ const revokeAll = defineCommand({
       await writeLine(`revoked ${pluralize(owned.length, 'lease')}`);
     }),
 });
-
-function ignoreExpired(thrown: unknown): void {
-  if (!hasReason(thrown, 'LEASE_NOT_FOUND')) throw thrown;
-}
 
 const RETRY_MS = 500;
 
