@@ -81,7 +81,6 @@ export const optionList = Object.entries(groups).flatMap(([group, members]) =>
   Object.keys(members).map((key) => toOption(group, key as OptionKey)),
 );
 
-export const optionKeys = optionList.map(({ key }) => key);
 export const optionFlags = optionList.map(({ flag }) => flag);
 
 /** Returns an object with a property for each option. */

@@ -35,12 +35,6 @@ export type MemberChange = {
   | { readonly kind: 'announce'; readonly id: bigint; readonly management: Management | undefined }
 );
 
-/**
- * A change that concerns a single member. This covers every kind of change except `moveVotes`,
- * which only the leader itself proposes.
- */
-export type ChangeOfOne = Extract<MemberChange, { readonly id: bigint }>;
-
 /** Describes a change for an error message. */
 export function changeText(change: MemberChange): string {
   const ids = change.kind === 'moveVotes' ? change.voters : [change.id];

@@ -4,11 +4,7 @@ import {
   encodeAuthCommand,
   encodeCommand,
 } from '../../src/kv/commands.js';
-import {
-  type ChangeOfOne,
-  encodeMemberChange,
-  memberChangeMessage,
-} from '../../src/kv/member-changes.js';
+import { encodeMemberChange, memberChangeMessage } from '../../src/kv/member-changes.js';
 import { makeEntry } from '../../src/raft/entry-codec.js';
 import type { Configuration, LogEntry } from '../../src/raft/messages.js';
 import type { RaftStatus } from '../../src/raft/status.js';
@@ -24,6 +20,7 @@ import { Member, SnapshotChunk } from '../../src/rpc/generated/raftkv.store.js';
 import type { Field, MessageType } from '../../src/rpc/message.js';
 import { seal } from '../../src/storage/checksums.js';
 import type { RpcName, Rpcs } from '../../src/transport/messages.js';
+import type { ChangeOfOne } from '../support/change-of-one.js';
 import type { TestRandom } from '../support/random.js';
 import { HOSTILE } from '../unit/member/peer-port.js';
 import { randomBytes, randomMessage } from '../unit/rpc/random-message.js';

@@ -1,5 +1,5 @@
-import type { ChangeOfOne } from '../../src/kv/member-changes.js';
 import { MemberError } from '../../src/member/errors.js';
+import type { ChangeOfOne } from '../support/change-of-one.js';
 import type { Host } from './cluster.js';
 import type { MembershipProfile } from './profile.js';
 import type { Simulation } from './simulation.js';

@@ -1,5 +1,5 @@
-import type { ChangeOfOne } from '../../../src/kv/member-changes.js';
 import type { MemberRecord } from '../../../src/kv/members.js';
+import type { ChangeOfOne } from '../../support/change-of-one.js';
 import { request } from './clients.js';
 import type { BootstrappedCluster } from './clusters.js';
 import type { Replica } from './replica.js';

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { planLayouts, serverArguments } from '../../../src/cli/commands/dev.js';
 import type { Finding } from '../../../src/cli/installation.js';
-import { optionKeys } from '../../../src/config/options.js';
+import { optionList } from '../../../src/config/options.js';
 import { requireBootstrap } from '../../../src/config/server-config.js';
 import { startNode } from '../../../src/index.js';
 import { isWindows } from '../../support/systems.js';
@@ -41,7 +41,7 @@ test('config print shows the value of each option and where it comes from', asyn
   const environment = { RAFTKV_HEARTBEAT_INTERVAL: '120', RAFTKV_DISCOVERY_SRV: 'nowhere.invalid' };
   // One dash is enough, as in Go.
   const shown = await printed([file, '--log-level', 'debug', '-wal-dir=w'], environment);
-  assert.equal(shown.size, optionKeys.length);
+  assert.equal(shown.size, optionList.length);
   for (const [flag, value, source] of [
     ['name', 'n1', `${file}:2: name`],
     ['heartbeat-interval', '120', 'RAFTKV_HEARTBEAT_INTERVAL'],

@@ -9,7 +9,7 @@ import { isExposed, prepareDataDir } from '../../../src/config/directories.js';
 import { ConfigError } from '../../../src/config/errors.js';
 import { etcdVariables } from '../../../src/config/flags.js';
 import { deriveMemberId } from '../../../src/config/initial-cluster.js';
-import { optionKeys, options } from '../../../src/config/options.js';
+import { optionFlags } from '../../../src/config/options.js';
 import { type LoadedConfig, requireBootstrap } from '../../../src/config/server-config.js';
 import type { HostPort } from '../../../src/config/urls.js';
 import { identityAtStart } from '../../../src/server/data-directory.js';
@@ -448,7 +448,7 @@ test('replaces port 0 by a free port, the same for http and https, and advertise
 });
 
 test('any input gives a configuration or an error of one line', async () => {
-  const flag = fc.constantFrom(...optionKeys.map((key) => options[key].flag));
+  const flag = fc.constantFrom(...optionFlags);
   const words = fc.oneof(
     fc.constantFrom(
       '--',

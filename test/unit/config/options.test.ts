@@ -7,7 +7,7 @@ import {
   currentName,
   findOption,
   type OptionKey,
-  optionKeys,
+  optionList,
   options,
 } from '../../../src/config/options.js';
 import type { ServerConfig } from '../../../src/config/server-config.js';
@@ -237,9 +237,9 @@ test('a flag that only etcd has is rejected, or accepted with a warning that it 
 });
 
 test('every flag has one name, one option, and a default that is valid', () => {
-  const flags = optionKeys.map((key) => options[key].flag);
+  const flags = optionList.map(({ flag }) => flag);
   assert.equal(new Set(flags).size, flags.length);
-  for (const key of optionKeys) {
+  for (const { key } of optionList) {
     assert.equal(currentName(options[key].flag), options[key].flag);
     assert.doesNotThrow(() => options[key].read(undefined, key));
     assert.equal(isBooleanFlag(options[key].flag), options[key].kind === boolean);

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { optionKeys } from '../../../src/config/options.js';
+import { optionList } from '../../../src/config/options.js';
 import { requireBootstrap, type ServerConfig } from '../../../src/config/server-config.js';
 import { loadConfig } from './load.js';
 import { exampleFile, optionReference, unsupportedReference } from './pages.js';
@@ -50,7 +50,7 @@ test('the example file with every key uncommented is accepted and changes nothin
     .filter((line) => /^(# )?[a-z-]+:( |$)/.test(line))
     .map((line) => line.replace(/^# /, ''));
   assert.deepEqual(await load('--config-file', join(folder, 'raftkv.example.yaml')), await load());
-  assert.equal(uncommented.length, optionKeys.length);
+  assert.equal(uncommented.length, optionList.length);
   const scratch = mkdtempSync(join(tmpdir(), 'raftkv-example-'));
   try {
     const path = join(scratch, 'all.yaml');
