@@ -22,11 +22,7 @@ import { note } from './output.js';
  * RAFTKV_ENDPOINTS or ETCDCTL_ENDPOINTS.
  */
 export const globalFlags = {
-  endpoints: parsed(
-    (text) => nonEmptyParts(text, ','),
-    'comma-separated client URLs of members',
-    '127.0.0.1:2379',
-  ),
+  endpoints: parsed(nonEmptyParts, 'comma-separated client URLs of members', '127.0.0.1:2379'),
   'dial-timeout': duration('timeout for connecting', '2s'),
   'command-timeout': duration('timeout for a request', '5s'),
   'write-out': { ...parsed(parseFormat, 'output format', 'simple'), alias: 'w', choices: FORMATS },

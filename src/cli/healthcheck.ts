@@ -38,7 +38,7 @@ async function check(): Promise<void> {
     setting('listen-client-http-urls') ||
       setting('listen-client-urls') ||
       `${folder === null ? 'http' : 'https'}://127.0.0.1:2379`,
-  ].flatMap((urls) => nonEmptyParts(urls, ','));
+  ].flatMap(nonEmptyParts);
   const [chosen = ''] = ['http:', 'unix:', 'https:', 'unixs:'].flatMap((scheme) =>
     listenUrls.filter((listen) => listen.toLowerCase().startsWith(scheme)),
   );

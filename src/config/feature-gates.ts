@@ -35,7 +35,7 @@ export function* readFeatureGates(given: Map<string, Given>): Iterable<string> {
   const { place, text } = given.get('feature-gates') ?? { place: '', text: '' };
   given.delete('feature-gates');
   const values = new Map<string, boolean>();
-  for (const pair of nonEmptyParts(text, ',')) {
+  for (const pair of nonEmptyParts(text)) {
     const [name = '', value = ''] = pair.split('=');
     if (!KNOWN.includes(name)) {
       throw new ConfigError(`${place}: unknown feature gate "${name}"${didYouMean(name, KNOWN)}`);

@@ -67,17 +67,17 @@ export function parseGoInteger(text: string): number | null {
  * @throws ConfigError if no entry remains
  */
 export function splitList(text: string, option: string): string[] {
-  const entries = nonEmptyParts(text, ',');
+  const entries = nonEmptyParts(text);
   if (entries.length > 0) return entries;
   throw new ConfigError(
     `${option}: "${text}" has only empty entries; add a value, or remove the option`,
   );
 }
 
-/** Splits a text, trims the parts, and drops the empty ones. */
-export function nonEmptyParts(text: string, separator: string): string[] {
+/** Splits a text at its commas, trims the parts, and drops the empty ones. */
+export function nonEmptyParts(text: string): string[] {
   return text
-    .split(separator)
+    .split(',')
     .map((part) => part.trim())
     .filter(Boolean);
 }
