@@ -4,6 +4,7 @@ import { wholeNumber } from '../../config/option.js';
 import { hasSameUrls, parseUrls, toUrls } from '../../config/urls.js';
 import { formatId } from '../../lib/ids.js';
 import { shellWord } from '../../lib/shell.js';
+import { formatTime } from '../../lib/text.js';
 import {
   findBackup,
   keyFileOrVariable,
@@ -38,7 +39,7 @@ const list = defineCommand({
     const found = (await listBackups(store))
       .map(({ name, scheduled, modifiedTime, sizeBytes, isNewest }) => ({
         name,
-        time: new Date(scheduled?.time ?? modifiedTime).toISOString().replace(/\.\d+/, ''),
+        time: formatTime(scheduled?.time ?? modifiedTime),
         revision: scheduled?.revision ?? null,
         size: sizeBytes,
         timeline: scheduled ? formatId(scheduled.timelineId) : '',

@@ -220,7 +220,7 @@ function unquote(word: string): string {
   try {
     const text = JSON.parse(word) as string;
     // Half of a surrogate pair, such as \ud800, has no encoding in UTF-8.
-    if (!/\p{Surrogate}/u.test(text)) return text;
+    if (text.isWellFormed()) return text;
   } catch {
     // Reported below.
   }

@@ -11,7 +11,6 @@ const MIB = 1024 * 1024;
 const BINARY = '\0base64:';
 /** JSON permits these characters, but terminals obey them, or editors hide or change them. */
 const INVISIBLE = /[\x7f-\x9f\u2028-\u202e\u2066-\u2069\ufeff\ufffd-\uffff]/g;
-const HALF_OF_PAIR = /\p{Surrogate}/u;
 /** A message shows at most this many characters of a key. */
 const SHOWN_CHARACTERS = 200;
 
@@ -162,7 +161,7 @@ export class EntryCollector {
 
   /** Returns `text` if `bytesOf` would lose nothing of it. */
   #checked(text: string): string {
-    if (HALF_OF_PAIR.test(text)) {
+    if (!text.isWellFormed()) {
       this.fail('a string has half of a surrogate pair; complete or remove it');
     }
     if (text.startsWith(BINARY) && BINARY + bytesOf(text).toString('base64') !== text) {

@@ -46,7 +46,7 @@ const ITEMS = rule(
  */
 const ITEM = rule(
   `a well-formed string of at most ${MAX_ITEM_LENGTH} characters`,
-  (value) => typeof value === 'string' && value.length <= MAX_ITEM_LENGTH && !/\p{Cs}/u.test(value),
+  (value) => typeof value === 'string' && value.length <= MAX_ITEM_LENGTH && value.isWellFormed(),
 );
 
 /**
