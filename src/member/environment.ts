@@ -1,19 +1,6 @@
 import type { Clock, Logger, PeerAddress, PeerClient, Random, Transport } from '../raft/ports.js';
 import type { Disk } from '../storage/disk.js';
 
-/** A membership change that a self-managed cluster has made automatically. */
-export interface MembershipChange {
-  /**
-   * `add` makes a replica a learner. `promote` gives it a vote, and `demote` takes the vote away.
-   */
-  readonly kind: 'add' | 'promote' | 'demote' | 'remove';
-  readonly memberId: bigint;
-  /** Empty until the member has started for the first time. */
-  readonly name: string;
-  /** A human-readable reason, such as `a voter is stopping`. */
-  readonly reason: string;
-}
-
 /**
  * The environment of a member: clock, disk, network, and callbacks into the code that runs the
  * member.
@@ -38,8 +25,6 @@ export interface Environment {
   readonly beforeBootstrap?: () => Promise<void>;
   /** Called with the addresses of the peers when the member starts, and whenever they change. */
   readonly onPeers?: (peers: readonly PeerAddress[]) => void;
-  /** Called when this member has applied a change that a self-managed cluster made by itself. */
-  readonly onMembershipChange?: ((change: MembershipChange) => void) | undefined;
   /**
    * Called once, after the member has stopped because of an error. The error's code is
    * MEMBER_REMOVED if the member was removed from the cluster.

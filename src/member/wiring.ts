@@ -149,7 +149,7 @@ export function wire(
   const membership = new Membership(context, node, pending, barrier, queue, isStopping, leave);
   const identity = new MemberIdentity(context, raftStore, node, knownMembers, leave, onDivergence);
   const autopilot = local.selfManagement && new Autopilot(context, node, queue);
-  const changes = new ChangeReporter(context, environment.onMembershipChange);
+  const changes = new ChangeReporter(context);
 
   // Maintenance
 

@@ -5,7 +5,6 @@ import { encodeMemberKey } from '../../src/kv/members.js';
 import { RaftkvError } from '../../src/lib/errors.js';
 import { decideStatic } from '../../src/lifecycle/static-rules.js';
 import { NO_ANSWER } from '../../src/lifecycle/survey.js';
-import type { MembershipChange } from '../../src/member/environment.js';
 import { Member, type MemberPorts } from '../../src/member/member.js';
 import { defaultMemberOptions, type MemberOptions } from '../../src/member/options.js';
 import type { Configuration, LogEntry, LogIndex, MemberId } from '../../src/raft/messages.js';
@@ -60,8 +59,8 @@ export class Host extends PausableMachine {
   isRetired = false;
   /** The option of its next starts. */
   selfManagement: MemberOptions['selfManagement'];
-  /** The automatic changes that its members have reported. */
-  readonly changes: MembershipChange[] = [];
+  /** The automatic changes that its members have logged, as `MESSAGE NAME: REASON`. */
+  readonly changes: string[] = [];
 
   constructor(
     index: number,
@@ -289,8 +288,10 @@ export class SimulatedCluster {
       disk: new CheckedDisk(scheduler, host, host.volume, profile.disk),
       transport,
       peerClient: transport,
-      onMembershipChange: (change) => host.changes.push(change),
-      logger: this.sim.loggerOf(host.name),
+      logger: this.sim.loggerOf(host.name, (message, fields) => {
+        const { memberName, reason } = fields as { memberName?: string; reason?: string };
+        if (memberName !== undefined) host.changes.push(`${message} ${memberName}: ${reason}`);
+      }),
       onFailure: (error) => {
         if (host.runs(boot)) this.#onFailure(host, error);
       },

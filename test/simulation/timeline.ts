@@ -27,11 +27,12 @@ export class Timeline {
     this.scheduler = new ResumingScheduler(this.random.fork('scheduler'), options.trace);
   }
 
-  /** Counts the messages of the process `name`, and adds them to the trace. */
-  loggerOf(name: string) {
+  /** Counts the messages of the process `name`, adds them to the trace, and tells `onLine`. */
+  loggerOf(name: string, onLine?: (message: string, fields: object) => void) {
     const { scheduler } = this;
     return loggerTo(({ level, fields, message }) => {
       this.count(`log: ${message}`);
+      onLine?.(message, fields);
       if (scheduler.tracing) scheduler.note(`${name} ${level}: ${message} ${textOf(fields)}`);
     });
   }

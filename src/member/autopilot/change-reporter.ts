@@ -3,7 +3,6 @@ import { decodeMemberChange } from '../../kv/member-changes.js';
 import type { MemberRecord } from '../../kv/members.js';
 import { formatId } from '../../lib/ids.js';
 import type { MemberContext } from '../context.js';
-import type { MembershipChange } from '../environment.js';
 
 const MESSAGES = {
   add: 'added a learner',
@@ -13,8 +12,7 @@ const MESSAGES = {
 };
 
 /**
- * Runs on every member. Logs and counts each automatic membership change that the member applies,
- * and passes it to the `onMembershipChange` callback.
+ * Runs on every member. Logs and counts each automatic membership change that the member applies.
  */
 export class ChangeReporter {
   readonly counts = { add: 0, promote: 0, demote: 0, remove: 0 };
@@ -23,10 +21,7 @@ export class ChangeReporter {
   /** The target number of voters that was most recently logged. */
   #voters = 0;
 
-  constructor(
-    private readonly context: MemberContext,
-    private readonly onChange: ((change: MembershipChange) => void) | undefined,
-  ) {
+  constructor(private readonly context: MemberContext) {
     this.#members = context.members();
   }
 
@@ -42,7 +37,6 @@ export class ChangeReporter {
     for (const [kind, { id, name }] of differences(before, this.#members)) {
       this.counts[kind]++;
       logger.info({ memberId: formatId(id), memberName: name, reason }, MESSAGES[kind]);
-      this.onChange?.({ kind, memberId: id, name, reason });
     }
   }
 
@@ -68,7 +62,7 @@ export class ChangeReporter {
 function* differences(
   before: readonly MemberRecord[],
   after: readonly MemberRecord[],
-): Generator<[MembershipChange['kind'], MemberRecord]> {
+): Generator<[keyof typeof MESSAGES, MemberRecord]> {
   for (const member of before) {
     const changed = after.find(({ id }) => id === member.id);
     if (!changed) yield ['remove', member];

@@ -4,9 +4,6 @@ import { currentHealth } from '../../../src/member/status/health-check.js';
 import type { Host } from '../../simulation/cluster.js';
 import { Deployment, electionTimeoutMs, PERSISTENT, TEMPORARY } from './self-managed-cluster.js';
 
-const changesOf = ({ changes }: Host) =>
-  changes.map(({ kind, name, reason }) => `${kind} ${name}: ${reason}`);
-
 test('a new replica replaces a killed leader, and is ready only once it is a voter', async () => {
   const deployment = await Deployment.start(TEMPORARY);
   const { sim } = deployment;
@@ -22,11 +19,11 @@ test('a new replica replaces a killed leader, and is ready only once it is a vot
   await deployment.untilVoters([...others, ...added], 0, 30 * electionTimeoutMs);
   await sim.pass(200);
   for (const host of others) {
-    assert.deepEqual(changesOf(host), [
-      'add : it has asked to join',
-      `demote ${dead.name}: a voter makes no progress`,
-      'promote m4: a voter makes no progress',
-      `remove ${dead.name}: it has made no progress for a long time`,
+    assert.deepEqual(host.changes, [
+      'added a learner : it has asked to join',
+      `demoted a voter to learner ${dead.name}: a voter makes no progress`,
+      'promoted a learner to voter m4: a voter makes no progress',
+      `removed a learner ${dead.name}: it has made no progress for a long time`,
     ]);
   }
   assert.deepEqual(leader.meters.automaticChanges, { add: 1, promote: 1, demote: 1, remove: 1 });
@@ -64,7 +61,10 @@ test('a rolling restart with persistent directories changes no member', async ()
       await deployment.restart([host]);
     });
   }
-  assert.deepEqual(voters.flatMap(changesOf), []);
+  assert.deepEqual(
+    voters.flatMap(({ changes }) => changes),
+    [],
+  );
 });
 
 test('a voter that has given its vote away returns as a learner that serves', async () => {
