@@ -9,8 +9,13 @@ export const NO_HEADER: ResponseHeader = { clusterId: 0n, memberId: 0n, revision
 /** The timeout for each request of a check. It is longer than an election. */
 const CHECK_MS = 3_000;
 
-export const OUTDATED = 'this endpoint lacks data that the client has seen';
+export const OUTDATED =
+  'this endpoint lacks data that the client has seen; ' +
+  'if the cluster with that data is gone permanently, restart the application';
 const SPLIT = 'the endpoints belong to different clusters, so the client avoids one of them';
+const LEADERLESS =
+  'the client waits for the cluster whose data it has seen, which has no leader, and avoids ' +
+  'another one; if the first is obsolete, stop its members';
 const WENT_BACK = 'the client continues with data that is older than what it has seen';
 const ADVICE = 'run `raftkv status` with the same endpoints';
 
@@ -109,7 +114,12 @@ export class SeenData {
     });
     const other = await this.#findServing(seen, channel);
     if (!other) {
-      if (own.revision < seen.revision && (await this.#isHeldByHalf(seen))) throw error;
+      if (own.revision < seen.revision && (await this.#isHeldByHalf(seen))) {
+        this.#warn(LEADERLESS, [describe(channel, own)]);
+        throw error;
+      }
+      // A member with the data has answered meanwhile, so the check must be repeated.
+      if (this.#latest !== seen) throw error;
       return this.#startOver(channel, own);
     }
     // Read again, because a new cluster may have reached the old revision in the meantime.
@@ -133,8 +143,8 @@ export class SeenData {
 
   /**
    * Whether at least half of the endpoints that answer have the data, even without a leader. The
-   * client then waits for their cluster. A single machine that a rebuilt cluster has left behind
-   * does not hold it up.
+   * client then waits for their cluster. A machine that a rebuilt cluster has left behind does not
+   * hold it up once more new members than old ones answer.
    */
   async #isHeldByHalf(seen: ResponseHeader): Promise<boolean> {
     const asked = this.channels.map((channel) => readLocalHeader(channel).catch(() => NO_HEADER));

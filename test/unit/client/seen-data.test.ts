@@ -3,13 +3,14 @@ import { once } from 'node:events';
 import { test, type TestContext } from 'node:test';
 import { type ChannelCall, ChannelError } from '../../../src/client/channel.js';
 import { ClusterClient } from '../../../src/client/cluster-client.js';
+import { NO_HEADER, SeenData } from '../../../src/client/seen-data.js';
 import { PutResponse, RangeRequest } from '../../../src/rpc/generated/etcdserverpb.js';
 import { EtcdError, Status } from '../../../src/rpc/status.js';
 import { until } from '../../support/until.js';
 import { type LogLine, recordingLogger } from '../lib/recording-logger.js';
 import { ScriptedChannel } from './scripted-channel.js';
 
-const store = (revision: number, clusterId = 1n) => ({ revision, clusterId });
+const store = (revision: number, clusterId = 1n) => ({ revision, clusterId, raftTerm: 2 });
 type Store = ReturnType<typeof store>;
 
 /** A member whose responses contain only a header. */
@@ -149,7 +150,7 @@ test('an outdated endpoint is used again only when it has rejoined', async (t) =
   b.state = c.state = 'refuses';
   await assert.rejects(
     client.put('k', 'v'),
-    /a: this endpoint lacks data that the client has seen/,
+    /a: this endpoint lacks data that the client has seen; .* restart the application/,
   );
 
   b.state = c.state = 'up';
@@ -161,8 +162,8 @@ test('an outdated endpoint is used again only when it has rejoined', async (t) =
   await until('it is used', async () => (await putRound()) && a.methods.includes('Put'));
 });
 
-test('waits for a cluster that has the data, but no leader', async (t) => {
-  const { members, client, putRound } = setUp(t);
+test('waits for a cluster that has the data, but no leader, and says so', async (t) => {
+  const { members, lines, client, putRound } = setUp(t);
   const [a, b, c] = members;
   await putRound();
   a.restartWith(store(1));
@@ -170,6 +171,30 @@ test('waits for a cluster that has the data, but no leader', async (t) => {
   c.hasLeader = false;
   await assert.rejects(client.put('k', 'v', {}, { timeoutMs: 300 }), { maybeApplied: false });
   assert.ok(!a.methods.includes('Put'));
+  assert.equal(lines.length, 1);
+  assert.match(lines[0]?.message ?? '', /has no leader.*stop its members/);
+});
+
+test('does not warn if a member lags by a term while a new leader takes over', async () => {
+  const header = (revision: number, raftTerm: number) => ({
+    ...NO_HEADER,
+    ...store(revision),
+    raftTerm,
+  });
+  const follower = new Member('follower', store(100));
+  const candidate = new Member('candidate', store(100));
+  const lines: LogLine[] = [];
+  const seen = new SeenData([follower, candidate], () => {}, recordingLogger(lines));
+  seen.record(header(100, 3));
+  // The candidate wins, and answers a write, just after it has refused the check.
+  candidate.answer = async () => {
+    seen.record(header(101, 3));
+    throw new ChannelError(Status.UNAVAILABLE, EtcdError.noLeader);
+  };
+  await assert.rejects(async () => seen.check(follower), { retryable: true });
+  follower.data = header(101, 3);
+  await seen.check(follower);
+  assert.deepEqual(lines, []);
 });
 
 const NEW_STARTS: Record<string, (members: [Member, Member, Member]) => Store> = {
