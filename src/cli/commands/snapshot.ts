@@ -117,9 +117,9 @@ const restore = defineCommand({
     'command uses the newest backup. It shows what will be lost, asks for confirmation, and ' +
     'saves the current state first. If you give --data-dir, --wal-dir, --name, --bump-revision, ' +
     '--mark-compacted or any --initial-* flag, the command creates a data directory instead, as ' +
-    'etcdutl does. In that case, run the command for each member of the new cluster, with the ' +
-    'same file and --initial-cluster. The revision jumps, so that fencing tokens keep rising and ' +
-    'clients reset their caches and watches.',
+    'etcdutl does. With --join, restore one replica, and let the others join it. With ' +
+    '--initial-cluster, run the command for each member, with the same file. The revision ' +
+    'jumps, so that fencing tokens keep rising and clients reset their caches and watches.',
   unreachableAdvice:
     'set --endpoints to the running cluster. ' +
     'If no cluster is running, use `raftkv server --restore-from`, ' +

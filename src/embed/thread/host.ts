@@ -205,7 +205,7 @@ async function removeFiles(config: ServerConfig, logger: Logger): Promise<void> 
   );
 }
 
-/** Warns if data that are meant to persist are in a container's own file system. */
+/** Warns if data that is meant to persist is in a container's own file system. */
 async function warnOfMissingVolume(config: ServerConfig, logger: Logger): Promise<void> {
   const { dataDir, selfManagement } = config;
   // Tests use the temporary directory on purpose.
@@ -233,7 +233,8 @@ async function warnOfUnusedFiles({ dataDir }: ServerConfig, logger: Logger): Pro
   if (unused.length === 0) return;
   const remedy =
     'If the option temporary, or the name, peer address or temporary folder of this replica has ' +
-    'changed, stop it, and move the directory that it used before to the path in dataDir. ' +
+    'changed, stop it, move the new directory in dataDir away, and give that path to the ' +
+    'directory that it used before. ' +
     'Do not delete directories that belong to other, stopped replicas or applications. ' +
     'A folder named set-aside-* may contain the only copy of some writes';
   logger.warn(
