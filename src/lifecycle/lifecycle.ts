@@ -41,7 +41,7 @@ type State<Served = never> =
   | { readonly name: 'running' }
   /**
    * The member's data is damaged or superseded. The process keeps the data until the cluster no
-   * longer needs them.
+   * longer needs it.
    */
   | { readonly name: 'unusable'; readonly error: Error }
   /** Empties the data directory. */

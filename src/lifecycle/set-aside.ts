@@ -43,7 +43,7 @@ export function recordSeenCluster(disk: Pick<Disk, 'writeFile'>, clusterId: bigi
 }
 
 /**
- * Sets the data aside, and records the id of the cluster that they belong to. The recorded id
+ * Sets the data aside, and records the id of the cluster that it belongs to. The recorded id
  * prevents the replica from bootstrapping an empty cluster while it still holds the data of the old
  * cluster.
  *

@@ -8,7 +8,7 @@ import { DATABASES } from './disk.js';
 import { isWriteAheadLog } from './leveldb/write-ahead-log.js';
 
 /**
- * The folder for data that have been set aside. Each time data is set aside, the previous contents
+ * The folder for data that has been set aside. Each time data is set aside, the previous contents
  * of this folder are deleted.
  */
 export const SET_ASIDE = 'set-aside';

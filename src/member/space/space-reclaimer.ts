@@ -37,7 +37,7 @@ const MANIFEST_CHECK_MS = 5000;
  * Frees the disk space that is occupied by compacted history (docs/decisions/0017).
  *
  * The reclaimer divides the key space into parts by revision. The garbage in a part is the size of
- * its files minus the size of its data that are still in use. The reclaimer rewrites the parts that
+ * its files minus the size of its data that is still in use. The reclaimer rewrites the parts that
  * contain a lot of garbage, one part per step. It does not save its progress, because after a
  * restart the same calculation finds the remaining garbage.
  *
