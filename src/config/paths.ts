@@ -4,7 +4,7 @@ import { codeOf } from '../lib/text.js';
 import { ConfigError } from './errors.js';
 
 /** Quotation marks, `~`, a comment, or a variable. */
-const SHELL_SYNTAX = /["`]|^['~‘“]|'$|(?<=\s)#|\$[\w{(]|%[a-z_]{3,}%/iu;
+const SHELL_SYNTAX = /["`]|^['~\u2018\u201c]|'$|(?<=\s)#|\$[\w{(]|%[a-z_]{3,}%/iu;
 /** A control character, bytes that were not UTF-8, or a blank at either end of a name. */
 const INVISIBLE = /[\p{Cc}\ufffd]|(?<=^|\/)[\s\p{Cf}]|[\s\p{Cf}](?=\/|$)/u;
 
