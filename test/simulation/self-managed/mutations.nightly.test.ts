@@ -33,7 +33,7 @@ const mutations: readonly Mutation[] = [
     name: 'a bootstrap beside a cluster that has lost its majority',
     violates: 'one cluster',
     profile: { voters: 1, faults: { 'lost disk': 2_000 }, isReckless: true },
-    mutatePorts: mutateDiscovery(ignoreLeaderless),
+    mutatePorts: ignoringCallers(mutateDiscovery(ignoreLeaderless)),
   },
   {
     name: 'a replica that forgets the cluster that it has seen',
@@ -43,9 +43,11 @@ const mutations: readonly Mutation[] = [
       faults: { 'lost disk': 2_000, 'hidden addresses': 100 },
       isReckless: true,
     },
-    mutatePorts: mutateDiscovery(({ discover }, replica) => ({
-      discover: () => discover().finally(() => replica.volume.files.delete(SEEN_CLUSTER_FILE)),
-    })),
+    mutatePorts: ignoringCallers(
+      mutateDiscovery(({ discover }, replica) => ({
+        discover: () => discover().finally(() => replica.volume.files.delete(SEEN_CLUSTER_FILE)),
+      })),
+    ),
   },
   {
     name: 'a bootstrap at a revision that does not come from the clock',
@@ -139,6 +141,20 @@ function trustHeartbeats({ consensus }: Member): void {
     if (health.silentMs >= calm.raft.electionTimeoutMs || health.storedIndex === 0) return health;
     return { ...health, isHealthy: true, stalledMs: health.silentMs, storedIndex: Infinity };
   });
+}
+
+type MutatePorts = NonNullable<Mutation['mutatePorts']>;
+
+/** The calls of a cluster's members also prevent a bootstrap, and would hide the other mistake. */
+function ignoringCallers(mutatePorts: MutatePorts): MutatePorts {
+  return (ports, replica) => {
+    override(
+      ports.waiting,
+      'openPeerPort',
+      (original) => (peer) => original({ describe: peer.describe, onCalled() {} }),
+    );
+    return mutatePorts(ports, replica);
+  };
 }
 
 /** Discovery leaves out the addresses that do not answer. */
