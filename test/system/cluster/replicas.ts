@@ -89,9 +89,12 @@ export class Replicas {
     return created;
   }
 
-  /** Does not wait. */
-  start(replica: Replica, flags: readonly string[] = []): void {
-    const addresses = this.all.map(({ address }) => address).join();
+  /** Does not wait. A `--join` in `flags` would add to `addresses`, and not replace them. */
+  start(
+    replica: Replica,
+    flags: readonly string[] = [],
+    addresses: string = this.all.map(({ address }) => address).join(),
+  ): void {
     const own = [`--join=${addresses}`, `--listen-peer-urls=${replica.peerUrl}`];
     replica.start([...own, ...flags], replica.under);
   }

@@ -69,15 +69,16 @@ scenario(
     t.after(() => authority.remove());
     // Valid for the name in --join, not for the address that it resolves to.
     const { cert, key } = authority.issue('peer', { hosts: ['localhost'] });
-    const start = (replica: Replica, advertisedHost: string, scheme = 'https') =>
-      replicas.start(replica, [
-        `--join=https://localhost:${(replicas.all[0] as Replica).peerPort}`,
+    const start = (replica: Replica, advertisedHost: string, scheme = 'https') => {
+      const flags = [
         `--listen-peer-urls=${scheme}://${replica.address}`,
         `--initial-advertise-peer-urls=${scheme}://${advertisedHost}:${replica.peerPort}`,
         `--peer-cert-file=${cert}`,
         `--peer-key-file=${key}`,
         `--peer-trusted-ca-file=${authority.ca}`,
-      ]);
+      ];
+      replicas.start(replica, flags, `https://localhost:${(replicas.all[0] as Replica).peerPort}`);
+    };
     const create = (count: number) => replicas.create(count, { hasSecret: false });
     const [bootstrapper, joiner, impostor] = (await create(3)) as Three;
     const [withoutTls] = (await create(1)) as [Replica];
