@@ -33,6 +33,8 @@ test('all pages are accessible, in the light and in the dark theme', options, as
     await open(path);
     await page.getByRole('status').getByText('Healthy').waitFor();
     await page.locator('main h1, main [role=treeitem]').first().waitFor();
+    // The placeholders of rows fade in, so their contrast depends on the moment.
+    await page.locator('[aria-busy=true]').first().waitFor({ state: 'detached' });
     for (const colorScheme of ['light', 'dark'] as const) {
       await page.emulateMedia({ colorScheme });
       assert.deepEqual(await violations(page), [], `${path} ${colorScheme}`);
