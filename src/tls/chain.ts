@@ -69,7 +69,7 @@ function readSent(socket: TLSSocket, own: X509Certificate): X509Certificate[] {
   if (known || leakedBytes > MAX_LEAKED_BYTES) {
     throw new Error(
       'cannot check this irregular certificate chain; remove expired certificates ' +
-        'from it and put it in order, or run the member with Node.js 24',
+        'from it and put it in order, or run the member with Node.js 24 or later',
     );
   }
   const sent = withIssuers(socket.getPeerX509Certificate());
