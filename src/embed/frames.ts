@@ -1,6 +1,5 @@
 import { ENDLESS, type Slice } from '../admission/turn-scheduler.js';
 import type { Clock } from '../lib/clock.js';
-import { Condition } from '../lib/condition.js';
 import { copyInto, type Gathered } from '../lib/parts.js';
 
 /** The size of the frame prefix: the frame length, the head length and the call id. */
@@ -61,7 +60,6 @@ export class FrameSocket<Sent, Received> {
   #input: Buffer[] = [];
   #missingBytes = 0;
   #reading: 'idle' | 'scheduled' | 'paused' = 'idle';
-  readonly #inputRead = new Condition();
 
   constructor(
     private readonly socket: ByteSocket,
@@ -94,7 +92,7 @@ export class FrameSocket<Sent, Received> {
     const headBytes = Buffer.byteLength(text);
     const length = PREFIX_BYTES + headBytes + body.length;
     if (this.#end + length > this.#output.length) {
-      this.flush();
+      this.#flush();
       this.#output = Buffer.allocUnsafe(Math.max(CHUNK_BYTES, length));
       this.#start = this.#end = 0;
     }
@@ -107,7 +105,7 @@ export class FrameSocket<Sent, Received> {
     copyInto(output, at + PREFIX_BYTES + headBytes, body);
     this.#end += length;
     this.#windowBytes += length;
-    if (this.#end - this.#start >= EARLY_BYTES) this.flush();
+    if (this.#end - this.#start >= EARLY_BYTES) this.#flush();
     if (this.#isFlushDue) return;
     this.#isFlushDue = true;
     this.clock.defer(this.#endTurn);
@@ -115,18 +113,17 @@ export class FrameSocket<Sent, Received> {
 
   /** Closes the socket. Frames that do not fit into the buffer of the kernel are lost. */
   close(): void {
-    this.flush();
+    this.#flush();
     this.socket.destroy();
   }
 
   readonly #endTurn = (): void => {
     this.#isFlushDue = false;
-    this.flush();
+    this.#flush();
     if (!this.socket.writableNeedDrain) this.#openWindow();
   };
 
-  /** Writes the frames now, instead of at the end of this turn of the event loop. */
-  flush(): void {
+  #flush(): void {
     const frames = this.#output.subarray(this.#start, this.#end);
     this.#start = this.#end;
     if (frames.length > 0 && this.socket.writable) this.socket.write(frames);
@@ -139,14 +136,6 @@ export class FrameSocket<Sent, Received> {
     const wasFull = this.isFull;
     this.#windowBytes = 0;
     if (wasFull) this.listener.onDrain?.();
-  }
-
-  /**
-   * Resolves when all frames received so far have been delivered to the listener. Until then, the
-   * socket is paused, so no further frames arrive.
-   */
-  async untilRead(): Promise<void> {
-    if (this.#reading !== 'idle') await this.#inputRead.wait();
   }
 
   #receive(chunk: Buffer): void {
@@ -182,7 +171,6 @@ export class FrameSocket<Sent, Received> {
     }
     if (this.#reading === 'paused') this.socket.resume();
     this.#reading = 'idle';
-    this.#inputRead.notifyAll();
     return false;
   };
 

@@ -132,8 +132,6 @@ export class MemberLink extends EventEmitter<LinkEvents> implements Link {
     const frames = this.connection?.frames;
     this.#isFinished = true;
     if (thread && frames && this.#isClosing) {
-      // The member must receive `closing` first. Otherwise it expects this node to take over.
-      frames.flush();
       thread.stop();
       frames.send(NO_CALL, { kind: 'finished' });
     } else {

@@ -24,8 +24,8 @@ export const STOP_MARGIN_MS = MAX_HAND_OVER_MS + DISCARD_UPLOAD_MS + FLUSH_TRACE
  */
 export const MAX_UNREACHABLE_MS = 15_000;
 /**
- * How long a stopping embedded member waits for nodes that are shutting down. The member keeps
- * serving their requests until they disconnect or this time is up.
+ * How long a stopping embedded member waits for nodes that are shutting down or do not answer. The
+ * member keeps serving requests meanwhile.
  */
 export const CLOSING_WAIT_MS = 5_000;
 /**

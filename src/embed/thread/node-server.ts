@@ -1,5 +1,4 @@
 import type { Socket } from 'node:net';
-import { setImmediate as nextTurn } from 'node:timers/promises';
 import { MemoryBudget } from '../../admission/memory-budget.js';
 import { SERVER_STOPPED, toStatus } from '../../api/errors.js';
 import { LocalServices } from '../../api/local-services.js';
@@ -87,13 +86,11 @@ export class NodeServer {
    * @returns true if a node that can run the member is still connected
    */
   async hasSuccessor(): Promise<boolean> {
-    // The node that asked this thread to stop may have sent frames that have not been read yet.
-    // Wait for two turns of the event loop, because Node.js reads the sockets between them.
-    await nextTurn();
-    await nextTurn();
-    await Promise.all(Array.from(this.#sessions, (session) => session.frames.untilRead()));
-    await this.#untilAll(({ phase }) => phase !== 'closing', CLOSING_WAIT_MS);
-    return [...this.#sessions].some((session) => session.canTakeOver);
+    // A node's `closing` can wait behind many calls. Its answer arrives after all that it has sent.
+    for (const session of this.#successors) session.askWork();
+    const isSettled = (session: NodeSession) => hasAnswered(session) && session.phase !== 'closing';
+    await this.#untilAll(isSettled, CLOSING_WAIT_MS);
+    return this.#successors.length > 0;
   }
 
   /**
@@ -101,10 +98,11 @@ export class NodeServer {
    * time counts as working, because its work may be blocking its event loop.
    */
   async isWorking(timeoutMs: number): Promise<boolean> {
-    const nodes = () => [...this.#sessions].filter(({ canTakeOver }) => canTakeOver);
-    for (const session of nodes()) session.askWork();
-    await this.#untilAll(({ work, canTakeOver }) => work !== 'asked' || !canTakeOver, timeoutMs);
-    return nodes().some(({ phase, work }) => phase === 'closing' || work !== 'idle');
+    for (const session of this.#successors.filter(hasAnswered)) session.askWork();
+    await this.#untilAll(hasAnswered, timeoutMs);
+    return this.#successors.some(
+      (session) => session.phase === 'closing' || session.isWorking || !hasAnswered(session),
+    );
   }
 
   /**
@@ -130,6 +128,10 @@ export class NodeServer {
     this.#stopRepeating();
     this.#isStopping = true;
     for (const session of this.#sessions) session.frames.close();
+  }
+
+  get #successors(): NodeSession[] {
+    return [...this.#sessions].filter(({ canTakeOver }) => canTakeOver);
   }
 
   async #publishAfterEach(member: Member, event: () => Promise<unknown>): Promise<void> {
@@ -169,6 +171,11 @@ export class NodeServer {
       );
     return { unary: new Map([[METRICS, handler]]), streams: new Map() };
   }
+}
+
+/** Whether a node has answered each `askWork`. Only nodes that can take over have to answer. */
+function hasAnswered({ unanswered, canTakeOver }: NodeSession): boolean {
+  return unanswered === 0 || !canTakeOver;
 }
 
 /** Returns a function that describes a running member for its nodes. */

@@ -60,8 +60,10 @@ interface SessionParts {
 export class NodeSession {
   /** The node enters `closing`, `finished` and `drained` by sending the frame of that name. */
   phase: 'open' | 'closing' | 'finished' | 'drained' | 'closed' = 'open';
-  /** The node's answer to the latest `askWork`. */
-  work: 'asked' | 'working' | 'idle' = 'idle';
+  /** The number of `askWork` frames that the node has not answered yet. */
+  unanswered = 0;
+  /** The node's latest answer to `askWork`. */
+  isWorking = false;
   /** False for the `raftkv` command-line tool, and for a node that has sent `finished`. */
   canTakeOver = true;
   readonly frames: FrameSocket<MemberHead, NodeHead>;
@@ -96,8 +98,8 @@ export class NodeSession {
   }
 
   askWork(): void {
-    if (this.work !== 'asked') this.notify({ kind: 'askWork' });
-    this.work = 'asked';
+    this.unanswered++;
+    this.notify({ kind: 'askWork' });
   }
 
   sendState(state: MemberState): void {
@@ -145,12 +147,13 @@ export class NodeSession {
       return this.#enter(head.kind);
     }
     if (head?.kind === 'work') {
-      this.work = head.isWorking ? 'working' : 'idle';
+      this.unanswered--;
+      this.isWorking = head.isWorking;
       return this.parts.onChange?.();
     }
     if (head?.kind === 'command') {
       this.canTakeOver = false;
-      return;
+      return this.parts.onChange?.();
     }
     const services = this.parts.services();
     try {

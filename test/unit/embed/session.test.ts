@@ -130,18 +130,55 @@ test('cancels the calls of a node that cancels them or disconnects', async () =>
   assert.deepEqual(cancelled, ['second', 'first', 'stream']);
 });
 
-test('a node does not count as a successor if it announces its stop just before its connection ends', async () => {
+/** A member's server with one node, which answers `askWork` unless `isBlocked` is set. */
+async function served() {
   const { nodeSocket, memberSocket } = await socketPair();
   const nodes = new NodeServer({}, { name: 'n1', maxRequestBytes: MIB }, silentLogger);
   atEnd(() => nodes.close());
   nodes.accept(memberSocket);
+  const node = { isBlocked: false, questions: 0 };
   const frames = new FrameSocket<NodeHead, MemberHead>(nodeSocket, clock, {
-    onFrame: ignore,
+    onFrame: (_id, head) => {
+      if (head?.kind !== 'askWork') return;
+      node.questions++;
+      if (!node.isBlocked) answer();
+    },
     onClose: ignore,
   });
+  const answer = () => frames.send(NO_CALL, { kind: 'work', isWorking: false });
+  // More than the member can receive with one read.
+  const sendBacklog = () => frames.send(1, { kind: 'cancel' }, Buffer.alloc(8 * MIB));
+  return { nodes, node, frames, answer, sendBacklog };
+}
+
+test('a node does not count as a successor if it announces its stop just before its connection ends', async () => {
+  const { nodes, frames } = await served();
   assert.equal(await nodes.hasSuccessor(), true);
   frames.send(NO_CALL, { kind: 'closing' });
   frames.close();
+  assert.equal(await nodes.hasSuccessor(), false);
+});
+
+test('a stopping member reads the whole backlog of a node, and so sees that it is closing', async () => {
+  const { nodes, frames, sendBacklog } = await served();
+  sendBacklog();
+  assert.equal(await nodes.hasSuccessor(), true);
+  sendBacklog();
+  frames.send(NO_CALL, { kind: 'closing' });
+  frames.send(NO_CALL, { kind: 'finished' });
+  assert.equal(await nodes.hasSuccessor(), false);
+});
+
+test('a late answer to an earlier question does not hide that a node is closing', async () => {
+  const { nodes, node, frames, answer, sendBacklog } = await served();
+  node.isBlocked = true;
+  assert.equal(await nodes.isWorking(1), true);
+  await until('the node has been asked', () => node.questions === 1);
+  node.isBlocked = false;
+  answer();
+  sendBacklog();
+  frames.send(NO_CALL, { kind: 'closing' });
+  frames.send(NO_CALL, { kind: 'finished' });
   assert.equal(await nodes.hasSuccessor(), false);
 });
 
@@ -190,21 +227,6 @@ test('the calls of a process take turns, and so does the cleanup when it ends', 
   await runUntil(200);
   nodeSocket.destroy();
   await runUntil(400);
-});
-
-test('a stopping member reads the whole backlog of a node, and so sees that it is closing', async (t) => {
-  const time = stopTime(t);
-  let handled = 0;
-  const { session, frames } = await connected(echo, (stream, context) => {
-    time.jump(1);
-    handled++;
-    return silent(stream, context);
-  });
-  for (let id = 1; id <= 200; id++) frames.send(id, call('stream'));
-  frames.send(NO_CALL, { kind: 'closing' });
-  while (handled === 0) await turn();
-  await session.frames.untilRead();
-  assert.equal(session.phase, 'closing');
 });
 
 test('a stream that waits for the budget learns when its node has stopped reading', async () => {

@@ -2,7 +2,9 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { afterEach, beforeEach, test } from 'node:test';
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import { type EmbeddedNode, type NodeOptions, startNode } from '../../../src/index.js';
+import { ClusterService } from '../../../src/rpc/generated/etcdserverpb.js';
 import { until } from '../../support/until.js';
 import { type LogLine, recordingLogger } from '../lib/recording-logger.js';
 import { atEnd, cleanUp, folder, plan, useNewTmpdir } from './support.js';
@@ -112,4 +114,22 @@ test('scaling idle replicas with dataDir down to one causes a warning, and no wa
     [false, true, false],
   );
   assert.ok(!all.some(({ hasLogged }) => hasLogged(STAYS)));
+});
+
+test('a temporary replica leaves its cluster although it closes with large writes under way', async () => {
+  const [leaving, staying] = await startThree(temporary);
+  const coordinator = leaving.node.coordinator(PATIENT);
+  await coordinator.put('first', '');
+  const value = 'x'.repeat(100_000);
+  const writes = Array.from({ length: 200 }, (_, at) => coordinator.put(`key/${at}`, value));
+  const settled = Promise.allSettled(writes);
+  await nextTurn();
+  await leaving.node.close();
+  await settled;
+  assert.equal(leaving.hasLogged(/keeping the files/), false);
+  const client = staying.node.client();
+  await until('the leader has removed the replica', async () => {
+    const { members } = await client.call(ClusterService.MemberList, { linearizable: false });
+    return members.length === 2;
+  });
 });
