@@ -45,7 +45,7 @@ interface SessionParts {
   /** The memory budget of the current member. */
   budget(): MemoryBudget;
   whyNoLeader?(): string | null | undefined;
-  /** Called when `phase` or `work` has changed. */
+  /** Called when the node has answered, or `phase` or `canTakeOver` has changed. */
   onChange?(): void;
 }
 
