@@ -25,7 +25,7 @@ import {
   TIMELINE_HEADER,
   withFiniteWatch,
 } from './console-calls.js';
-import { encodeJson, parseJson, PIECE_BYTES, toJson } from './json.js';
+import { encodeJson, parseJson, PIECE_BYTES, toJson, toLine } from './json.js';
 
 export interface GatewayOptions {
   /** The services that clients can call. */
@@ -272,11 +272,6 @@ function sendReply(method: Method, call: GatewayCall, reply: Gathered): void {
 
 function toServerStream(method: Method, call: GatewayCall): ServerStream {
   const { response, writer } = call;
-  function* toLine(message: Gathered): Generator<string | undefined, void> {
-    yield '{"result":';
-    yield* toJson(method.response, message);
-    yield '}\n';
-  }
   return {
     send(message) {
       if (call.isOver) return true;
@@ -284,7 +279,7 @@ function toServerStream(method: Method, call: GatewayCall): ServerStream {
       if (!response.headersSent) response.writeHead(200, HEADERS);
       return writer.write(
         message.length,
-        toLine(message instanceof Parts ? message : unpooled(message)),
+        toLine(method.response, message instanceof Parts ? message : unpooled(message)),
         call.budget.hadRoom,
       );
     },

@@ -249,6 +249,34 @@ export function* toJson(
   yield last ? closingBracket(last) + (rest === '{}' ? '}' : `,${rest.slice(1)}`) : rest;
 }
 
+/** A line of a stream is divided after this many characters, to limit its memory. */
+const MAX_CHUNK_BYTES = 8 * 1024 * 1024;
+
+/**
+ * Converts a message of a stream to a line, in steps like {@link toJson}. The line is yielded in one
+ * piece, because clients such as etcd3gw parse each HTTP chunk as a message.
+ */
+export function* toLine(
+  type: MessageType<unknown>,
+  bytes: Gathered,
+): Generator<string | undefined, void> {
+  let line = '{"result":';
+  let stepBytes = 0;
+  for (const text of toJson(type, bytes)) {
+    line += text ?? '';
+    stepBytes += text?.length ?? PIECE_BYTES;
+    if (stepBytes < PIECE_BYTES) continue;
+    stepBytes = 0;
+    if (line.length < MAX_CHUNK_BYTES) {
+      yield undefined;
+    } else {
+      yield line;
+      line = '';
+    }
+  }
+  yield `${line}}\n`;
+}
+
 const closingBracket = ({ isRepeated }: Field): string => (isRepeated ? ']' : '');
 
 function convertMessage(type: MessageType<unknown>, message: unknown): Record<string, unknown> {

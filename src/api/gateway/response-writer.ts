@@ -80,21 +80,18 @@ export class ResponseWriter {
   }
 
   /**
-   * Writes about `PIECE_BYTES` bytes of JSON. Writing continues once the operating system has
-   * accepted these bytes.
+   * Writes about `PIECE_BYTES` bytes of the first message, as one HTTP chunk. Writing continues once
+   * the operating system has accepted these bytes.
    */
   #writePiece(): void {
+    const { text } = this.#queue.peekFront() as QueuedMessage;
     let piece = '';
     let completedBytes = 0;
-    for (
-      let first = this.#queue.peekFront();
-      first && piece.length < PIECE_BYTES;
-      first = this.#queue.peekFront()
-    ) {
-      const next = first.text.next();
-      if (next.done) completedBytes += (this.#queue.shift() as QueuedMessage).bytes;
-      else if (next.value === undefined) break;
-      else piece += next.value;
+    while (piece.length < PIECE_BYTES) {
+      const next = text.next();
+      if (next.done) completedBytes = (this.#queue.shift() as QueuedMessage).bytes;
+      if (next.value === undefined) break;
+      piece += next.value;
     }
     const pieceBytes = piece.length;
     this.response.write(piece, (error) => {

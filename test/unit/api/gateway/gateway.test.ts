@@ -245,6 +245,49 @@ test('a stream receives messages and sends lines while the request body is incom
   assert.equal(lines, `{"result":{"created":true}}\n{"error":${error}}\n`);
 });
 
+/** The contents of the complete chunks of a raw HTTP response. */
+function chunksOf(response: string): string[] {
+  // JSON has no carriage return, so sizes and contents alternate.
+  const lines = response.split('\r\n\r\n')[1]?.split('\r\n').slice(0, -1) ?? [];
+  return lines.filter((_line, at) => at % 2 === 1);
+}
+
+test('each message of a stream is one HTTP chunk, as in etcd, unless it is huge', async () => {
+  const { events, streams, stream } = recording();
+  const socket = connect((await open({ streams })).port, '127.0.0.1');
+  atEnd(() => socket.destroy());
+  socket.write('POST /v3/watch HTTP/1.1\r\nHost: localhost\r\nContent-Length: 2\r\n\r\n{}');
+  let received = '';
+  socket.setEncoding('latin1').on('data', (text: string) => (received += text));
+  await until('the request ends', () => events.includes('end'));
+  const send = (count: number, valueBytes: number) => {
+    const event = { kv: { key: 'a', value: Buffer.alloc(valueBytes) } };
+    stream().send(WatchResponse.encode({ events: Array.from({ length: count }, () => event) }));
+  };
+  const sizes: [count: number, valueBytes: number][] = [
+    [1, 1],
+    [2, 1],
+    [1, 1_500_000],
+    [1, 1],
+    [5_000, 100],
+    [3, 1],
+  ];
+  for (const size of sizes) send(...size);
+  send(20, 1_000_000);
+  stream().end(null);
+  await until('the response ends', () => received.endsWith('\r\n0\r\n\r\n'));
+
+  const chunks = chunksOf(received);
+  const countEvents = (line: string) =>
+    (JSON.parse(line) as { result: { events: unknown[] } }).result.events.length;
+  assert.deepEqual(
+    chunks.splice(0, sizes.length).map(countEvents),
+    sizes.map(([count]) => count),
+  );
+  assert.ok(chunks.length > 1, 'the text of a huge message is not held in memory at once');
+  assert.equal(countEvents(chunks.join('')), 20);
+});
+
 test('a stream that fails before its first message has the same form of error as later, as in etcd', async () => {
   const { events, streams, stream } = recording();
   const responded = post(await open({ streams }), '/v3/watch', '{}');
