@@ -253,8 +253,8 @@ export function* toJson(
 const MAX_CHUNK_BYTES = 8 * 1024 * 1024;
 
 /**
- * Converts a message of a stream to a line, in steps like {@link toJson}. The line is yielded in one
- * piece, because clients such as etcd3gw parse each HTTP chunk as a message.
+ * Converts a message of a stream to a line, in steps like {@link toJson}. The line is yielded in
+ * one piece, because clients such as etcd3gw parse each HTTP chunk as a message.
  */
 export function* toLine(
   type: MessageType<unknown>,

@@ -80,23 +80,36 @@ export class ResponseWriter {
   }
 
   /**
-   * Writes about `PIECE_BYTES` bytes of the first message, as one HTTP chunk. Writing continues once
-   * the operating system has accepted these bytes.
+   * Writes about `PIECE_BYTES` bytes of JSON, and begins an HTTP chunk for each message. Writing
+   * continues once the operating system has accepted these bytes.
    */
   #writePiece(): void {
-    const { text } = this.#queue.peekFront() as QueuedMessage;
-    let piece = '';
+    // Unless the socket is corked, Node.js 24 and later join the chunks of one tick.
+    this.response.socket?.cork();
+    let chunk = '';
+    let pieceBytes = 0;
     let completedBytes = 0;
-    while (piece.length < PIECE_BYTES) {
-      const next = text.next();
-      if (next.done) completedBytes = (this.#queue.shift() as QueuedMessage).bytes;
-      if (next.value === undefined) break;
-      piece += next.value;
+    for (
+      let first = this.#queue.peekFront();
+      first && pieceBytes < PIECE_BYTES;
+      first = this.#queue.peekFront()
+    ) {
+      const next = first.text.next();
+      if (next.done) {
+        completedBytes += (this.#queue.shift() as QueuedMessage).bytes;
+        this.response.write(chunk);
+        chunk = '';
+      } else if (next.value === undefined) {
+        break;
+      } else {
+        chunk += next.value;
+        pieceBytes += next.value.length;
+      }
     }
-    const pieceBytes = piece.length;
-    this.response.write(piece, (error) => {
+    this.response.write(chunk, (error) => {
       if (!error) this.#onSent(pieceBytes, completedBytes);
     });
+    this.response.socket?.uncork();
   }
 
   #onSent(pieceBytes: number, completedBytes: number): void {
