@@ -249,12 +249,15 @@ export function* toJson(
   yield last ? closingBracket(last) + (rest === '{}' ? '}' : `,${rest.slice(1)}`) : rest;
 }
 
-/** A line of a stream is divided after this many characters, to limit its memory. */
-const MAX_CHUNK_BYTES = 8 * 1024 * 1024;
+/**
+ * The longest line that is one chunk. It fits the largest value that the defaults allow. It must
+ * stay small, because the member sees the progress of a slow reader only after each chunk.
+ */
+const MAX_LINE_BYTES = 2.5 * 1024 * 1024;
 
 /**
- * Converts a message of a stream to a line, in steps like {@link toJson}. The line is yielded in
- * one piece, because clients such as etcd3gw parse each HTTP chunk as a message.
+ * Converts a message of a stream to a line, in steps like {@link toJson}. Up to `MAX_LINE_BYTES`,
+ * the line is one piece, because clients such as etcd3gw parse each HTTP chunk as a message.
  */
 export function* toLine(
   type: MessageType<unknown>,
@@ -262,17 +265,15 @@ export function* toLine(
 ): Generator<string | undefined, void> {
   let line = '{"result":';
   let stepBytes = 0;
+  let isDivided = false;
   for (const text of toJson(type, bytes)) {
     line += text ?? '';
     stepBytes += text?.length ?? PIECE_BYTES;
     if (stepBytes < PIECE_BYTES) continue;
     stepBytes = 0;
-    if (line.length < MAX_CHUNK_BYTES) {
-      yield undefined;
-    } else {
-      yield line;
-      line = '';
-    }
+    isDivided ||= line.length > MAX_LINE_BYTES;
+    yield isDivided ? line : undefined;
+    if (isDivided) line = '';
   }
   yield `${line}}\n`;
 }

@@ -80,8 +80,8 @@ export class ResponseWriter {
   }
 
   /**
-   * Writes about `PIECE_BYTES` bytes of JSON, and begins an HTTP chunk for each message. Writing
-   * continues once the operating system has accepted these bytes.
+   * Writes pieces of JSON until they reach `PIECE_BYTES`, and begins an HTTP chunk for each
+   * message. Writing continues once the operating system has accepted these bytes.
    */
   #writePiece(): void {
     // Unless the socket is corked, Node.js 24 and later join the chunks of one tick.

@@ -273,7 +273,7 @@ test('each message of a stream is one HTTP chunk, as in etcd, unless it is huge'
     [3, 1],
   ];
   for (const size of sizes) send(...size);
-  send(20, 1_000_000);
+  send(6_000, 1_000);
   stream().end(null);
   await until('the response ends', () => received.endsWith('\r\n0\r\n\r\n'));
 
@@ -284,8 +284,9 @@ test('each message of a stream is one HTTP chunk, as in etcd, unless it is huge'
     chunks.splice(0, sizes.length).map(countEvents),
     sizes.map(([count]) => count),
   );
-  assert.ok(chunks.length > 1, 'the text of a huge message is not held in memory at once');
-  assert.equal(countEvents(chunks.join('')), 20);
+  assert.equal(countEvents(chunks.join('')), 6_000);
+  const large = chunks.filter(({ length }) => length > 200_000);
+  assert.ok(large.join('').length < 3_000_000, 'a slow reader shows progress in small steps');
 });
 
 test('a stream that fails before its first message has the same form of error as later, as in etcd', async () => {
