@@ -261,7 +261,7 @@ test('each message of a stream is one HTTP chunk, as in etcd, unless it is huge'
   socket.setEncoding('latin1').on('data', (text: string) => (received += text));
   await until('the request ends', () => events.includes('end'));
   const send = (count: number, valueBytes: number) => {
-    const event = { kv: { key: 'a', value: Buffer.alloc(valueBytes) } };
+    const event = { kv: { value: Buffer.alloc(valueBytes) } };
     stream().send(WatchResponse.encode({ events: Array.from({ length: count }, () => event) }));
   };
   const sizes: [count: number, valueBytes: number][] = [
