@@ -24,6 +24,12 @@ test(`${SEEDS} seeds with repairs end with one cluster and higher revisions`, as
   );
 });
 
+test('a static member that is removed while it starts without its disk is replaced', async () => {
+  const counts = new Map<string, number>();
+  await runRepairSeed({ seed: 4231190338, counts });
+  assert.ok(counts.has('log: the member has been permanently removed from the cluster'));
+});
+
 test('the simulator detects old members that keep serving after a repair', async () => {
   const mutate: WorldOptions['mutate'] = (member) =>
     override(member, 'leave', (leave) => (reason) => {

@@ -249,6 +249,11 @@ export class Replica extends PausableMachine {
     // A member without data cannot tell the repaired cluster from an unrelated one.
     const isOutdated = process.reusesId && process.cluster.child !== null;
     if (isOutdated && error instanceof OtherMemberError) return true;
+    // The operator can remove a member that has lost its disk while that member is starting.
+    if (process.reusesId && error instanceof MemberError && error.code === 'MEMBER_REMOVED') {
+      const { voters, learners } = process.cluster.configuration;
+      return ![...voters, ...learners].includes(process.id);
+    }
     if (process.isDamaged) return isDamage(error) && !this.volume.files.has(CHECKPOINT_FILE);
     const isReplaced = error instanceof MemberError && error.code === 'MEMBER_REPLACED';
     return isReplaced && process.cluster.child !== null;
