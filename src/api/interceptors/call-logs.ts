@@ -4,29 +4,23 @@ import { type CallContext, type CallStatus, TOO_MANY_REQUESTS } from '../../rpc/
 import type { Method } from '../../rpc/service.js';
 import { ProtocolText } from '../../rpc/status.js';
 import type { Audit } from './audit.js';
-import type { Interceptor } from './chain.js';
+import { afterReply, type Interceptor } from './chain.js';
 import { SlowRequests, type SlowRequestsParts } from './slow-requests.js';
 import type { Tracing } from './tracing.js';
 
 export function traceCalls(tracing: Tracing): Interceptor {
   return (method, next) => (exchange) => {
-    const { call, reply } = exchange;
-    const endTrace = tracing.begin(method, call);
-    exchange.reply = (failure, response) => {
-      reply(failure, response);
-      endTrace?.(failure);
-    };
+    const endTrace = tracing.begin(method, exchange.call);
+    afterReply(exchange, (failure) => endTrace?.(failure));
     next(exchange);
   };
 }
 
 export function auditCalls(audit: Audit): Interceptor {
   return (method, next) => (exchange) => {
-    const { call, reply } = exchange;
-    exchange.reply = (failure, response) => {
-      reply(failure, response);
-      audit.recordUnary(method, call, failure, exchange.request, response);
-    };
+    afterReply(exchange, (failure, response) => {
+      audit.recordUnary(method, exchange.call, failure, exchange.request, response);
+    });
     next(exchange);
   };
 }
@@ -48,11 +42,10 @@ export function logCalls(parts: SlowRequestsParts, logLimit: LimitLog): Intercep
   const { clock } = parts;
   const slowRequests = new SlowRequests(parts);
   return (method, next) => (exchange) => {
-    const { call, reply } = exchange;
+    const { call } = exchange;
     const begunAt = clock.now();
     const idleMsBefore = slowRequests.idleMsAt(begunAt);
-    exchange.reply = (failure, response) => {
-      reply(failure, response);
+    afterReply(exchange, (failure, response) => {
       logLimit(method, call, failure);
       const endedAt = clock.now();
       if (endedAt - begunAt <= parts.slowRequestMs) return;
@@ -67,7 +60,7 @@ export function logCalls(parts: SlowRequestsParts, logLimit: LimitLog): Intercep
         responseBytes: response?.length ?? 0,
         ...times,
       });
-    };
+    });
     next(exchange);
   };
 }

@@ -11,7 +11,7 @@ import type { Method } from '../../rpc/service.js';
 interface Exchange {
   request: Buffer;
   readonly call: UnaryContext;
-  /** An interceptor replaces this function to learn how the call has ended. */
+  /** See `afterReply`. */
   reply: UnaryReply;
 }
 
@@ -29,6 +29,18 @@ export function refusing(check: Check): Interceptor {
     if (refusal) exchange.reply(refusal);
     else next(exchange);
   };
+}
+
+/** Calls `listener` when the call has been answered. */
+export function afterReply(exchange: Exchange, listener: UnaryReply): void {
+  const { reply } = exchange;
+  // V8 puts a function literal that is assigned to a property into the old generation. There it
+  // would keep the whole call in memory until a full collection, so it is a constant first.
+  const replyAndNotify: UnaryReply = (failure, response) => {
+    reply(failure, response);
+    listener(failure, response);
+  };
+  exchange.reply = replyAndNotify;
 }
 
 export function chain(
