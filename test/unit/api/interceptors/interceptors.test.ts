@@ -8,6 +8,7 @@ import { MEMBER_BUDGET } from '../../../../src/rpc/handlers.js';
 import { Status } from '../../../../src/rpc/status.js';
 import { until } from '../../../support/until.js';
 import { TestCall, userOf, withToken, wordOf } from '../auth/support.js';
+import { bufferBytes, collectGarbage } from '../heap.js';
 import { intercepting } from './support.js';
 
 const PUT = '/etcdserverpb.KV/Put';
@@ -303,4 +304,16 @@ test('keeps no text of a client that is not a version', async () => {
   const { outcome, clientRequests } = calling({ isEnabled: false });
   await outcome(PUT, new TestCall({ metadata: { 'client-api-version': '3'.repeat(60_000) } }));
   assert.deepEqual([...clientRequests.keys()], ['other']);
+});
+
+test('a collection of the young generation frees the requests of answered calls', async () => {
+  const { call } = intercepting({ isEnabled: false });
+  const [count, sizeBytes] = [50, 20_000];
+  const request = PutRequest.encode({ key: 'k', value: Buffer.alloc(sizeBytes) });
+  const before = bufferBytes();
+  for (let index = 0; index < count; index++) await call(PUT, new TestCall(), Buffer.from(request));
+  collectGarbage({ type: 'minor' });
+  collectGarbage({ type: 'minor' }); // waits until the buffers of the first collection are freed
+  const kept = (process.memoryUsage().arrayBuffers - before) / sizeBytes;
+  assert.ok(kept < count / 2, `${kept} of ${count} requests are still in memory`);
 });
